@@ -4,7 +4,7 @@ use crate::serde::SerdeError;
 use std::{error::Error, fmt, sync::Arc};
 
 /// Why a topology can't be built. The builder collects the first one and returns it from `build`.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TopologyError {
     /// A name with characters that topics can't have, or a name that is too long.
     #[error("`{name}` can't be used as a name: use 1 to 249 of the characters a-z A-Z 0-9 . _ -")]
@@ -55,6 +55,13 @@ pub enum TopologyError {
     /// A setting that this operator can't use.
     #[error("{0}")]
     Unsupported(String),
+}
+
+/// Prints the message, because that is what a `main` shows of the error that it returns.
+impl fmt::Debug for TopologyError {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, out)
+    }
 }
 
 /// The failure to process a record.

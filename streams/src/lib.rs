@@ -39,7 +39,7 @@ pub use dsl::{
     TimeWindowedCogroupedKStream, TimeWindowedKStream,
 };
 pub use error::{Failure, ProcessError, TopologyError};
-pub use format::{ChangeEvent, Decimal, Format, Operation};
+pub use format::{ChangeEvent, Decimal, Format, Operation, Timestamp};
 #[cfg(feature = "registry")]
 pub use format::{RegistrySchema, SchemaRegistry};
 pub use headers::Headers;

@@ -34,6 +34,7 @@ pub enum TestDriverError {
 
 /// Runs a topology in a test, without a broker or threads, on a clock that the test advances. Each topic has one
 /// partition, and every record passes through the whole topology before the next one is processed.
+/// The snapshot of a CDC table ends when the test reads a topic or a store.
 ///
 /// ```
 /// use levada_streams::{StreamsBuilder, TopologyTestDriver};

@@ -188,6 +188,15 @@ impl Run {
         Ok(())
     }
 
+    /// Ends the reads of CDC tables, because the test looks at the results.
+    pub(super) fn end_reads(&mut self) -> Result<(), ProcessError> {
+        while let Some(input) = self.task.inputs().iter().position(|input| input.read.last_offset.is_some()) {
+            self.task.end_read(input)?;
+            self.complete()?;
+        }
+        Ok(())
+    }
+
     pub(super) fn advance(&mut self, by: i64) -> Result<(), ProcessError> {
         self.now = self.now.saturating_add(by);
         self.task.tick(self.now)?;
@@ -199,6 +208,7 @@ impl Run {
     }
 
     pub(super) fn store(&mut self, name: &str) -> Result<&mut StateStore, TestDriverError> {
+        self.end_reads()?;
         let id = self.topology.stores.iter().position(|store| &*store.name == name);
         id.and_then(|id| self.task.store(id)).ok_or_else(|| TestDriverError::UnknownStore(name.to_owned()))
     }

@@ -57,6 +57,7 @@ impl<K: Nullable, V: Nullable> TestOutputTopic<K, V> {
 
     /// The next record, if there is one.
     pub fn read(&self) -> Result<Option<TestRecord<K, V>>, TestDriverError> {
+        self.run.borrow_mut().end_reads()?;
         let Some(record) = self.run.borrow_mut().take(&self.name) else { return Ok(None) };
         let (key, value) = (K::from_record(record.key.as_deref())?, V::from_record(record.value.as_deref())?);
         Ok(Some(TestRecord { key, value, timestamp: record.timestamp, headers: record.headers }))

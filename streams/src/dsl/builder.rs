@@ -9,7 +9,7 @@ use super::{
 use crate::{
     error::TopologyError,
     format::Formats,
-    operator::{source::source, table_source::table_source},
+    operator::{cdc_table::cdc_table, source::source, table_source::table_source},
     processor::StoreBuilder,
     serde::{Nullable, Serde},
     topology::{StoreKind, StoreSpec, StreamReader, TableInput, TableReader, Topics, Topology},
@@ -77,7 +77,8 @@ impl StreamsBuilder {
         let id = self.shared.borrow_mut().add_store(spec);
         let old = OldValues::new(Before::Source(id));
         let name = self.shared.borrow_mut().name(consumed.name.as_deref(), "KTABLE-SOURCE-");
-        let table = place.add_named(&name, table_source::<Option<K>, Option<V>>(id, kind, old.clone()));
+        let make = if consumed.formats.rows { cdc_table::<K, V> } else { table_source::<Option<K>, Option<V>> };
+        let table = place.add_named(&name, make(id, kind, old.clone()));
         table.connect([id]);
         KTable::new(table, View::of_table(id, kind), old, None)
     }

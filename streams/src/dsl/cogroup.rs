@@ -14,7 +14,7 @@ use crate::{
         window_aggregate::window_aggregate,
     },
     serde::{Nullable, Serde},
-    task::Operator,
+    task::{EventUse, Operator},
     topology::{Body, Make, StoreId, StoreKind, Timed},
     window::{EmitStrategy, SessionWindows, SlidingWindows, TimeWindows},
 };
@@ -158,6 +158,7 @@ impl<K: Serde, A: Serde> CogroupedKStream<K, A> {
                 let name = self.place.builder().number(PREFIX);
                 let place = input.add_named(&name, (part.make)(windowing, &initial, id, old));
                 place.connect([id]);
+                place.uses_events(EventUse::of_aggregate(kind));
                 place.node
             })
             .collect();

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     operator::aggregate::{Fold, Step, aggregate},
     serde::{Nullable, Serde},
-    task::Operator,
+    task::{EventUse, Operator},
     topology::{Make, StoreKind, StoreSpec},
     window::{SessionWindows, SlidingWindows, TimeWindows},
 };
@@ -86,6 +86,7 @@ impl<K: Nullable, V: Nullable> KGroupedStream<K, V> {
             place.uses_time([store], emits_on_close);
         }
         place.connect([store]);
+        place.uses_events(EventUse::of_aggregate(kind));
         (place, store)
     }
 

@@ -1,7 +1,7 @@
 //! A reference to a node of the topology under construction, which every DSL handle contains.
 
 use crate::{
-    task::Operator,
+    task::{EventUse, Operator},
     topology::{Body, GraphBuilder, Make, NodeId, StoreId, Timed},
 };
 use std::{
@@ -82,6 +82,10 @@ impl NodeRef {
     /// Adds this node to [`GraphBuilder::operations`].
     pub(crate) fn set_operation(&self, operation: &str) {
         self.builder().operations.insert(self.node, operation.to_owned());
+    }
+
+    pub(crate) fn uses_events(&self, event_use: EventUse) {
+        self.builder().set_event_use(self.node, event_use);
     }
 
     /// Marks this node as dependent on stream time, by which the rows of `stores` expire. See [`Timed::delays`].

@@ -8,7 +8,7 @@ use crate::{
         stateless::{pass_through, stateless},
     },
     serde::Nullable,
-    task::{Context, Row},
+    task::{Context, EventUse, Row},
     topology::{Body, SinkTopic},
     window::millis,
 };
@@ -151,21 +151,24 @@ impl<K: 'static, V: 'static> KStream<K, V> {
 
     /// Calls `action` for each record, and forwards the record.
     pub fn peek(&self, action: impl Fn(&K, &V) + Send + Sync + 'static) -> Self {
-        self.stateless("KSTREAM-PEEK-", self.is_rekeyed, move |ctx, row| {
+        let peeked = self.stateless("KSTREAM-PEEK-", self.is_rekeyed, move |ctx, row| {
             action(row.key(ctx)?, row.value(ctx)?);
             ctx.forward(row)
-        })
+        });
+        peeked.place.uses_events(EventUse::Effect("`peek`"));
+        peeked
     }
 
     /// Calls `action` for each record. This is a terminal operation.
     pub fn for_each(&self, action: impl Fn(&K, &V) + Send + Sync + 'static) {
-        self.place.add(
+        let place = self.place.add(
             "KSTREAM-FOREACH-",
             stateless(move |ctx, row| {
                 action(row.key(ctx)?, row.value(ctx)?);
                 Ok(())
             }),
         );
+        place.uses_events(EventUse::Effect("`for_each`"));
     }
 
     /// Merges two streams. There is no ordering between them.
@@ -194,9 +197,9 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         let produced = topic.into();
         let topic = produced.topic.clone();
         if let Some(Ok(writer)) = &produced.changes
-            && let Some(truncation) = writer.truncation(&produced.formats)
+            && let Some(table) = writer.table(&produced.formats)
         {
-            self.place.builder().change_topics.insert(topic.clone(), truncation);
+            self.place.builder().change_topics.insert(topic.clone(), table);
         }
 
         match produced.into_sink() {

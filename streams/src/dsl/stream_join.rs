@@ -11,6 +11,7 @@ use crate::{
     },
     serde::{Nullable, Serde},
     store::JoinSide,
+    task::EventUse,
     topology::{Body, StoreKind, StoreSpec, Timed},
     window::JoinWindows,
 };
@@ -85,6 +86,8 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
             .then(|| left.place.builder().add_store(join_store(names.shared_store.clone(), StoreKind::Unmatched)));
         let left_kept = left.place.add_named(&names.left_window, remember::<K, V>(left_store));
         let right_kept = right.place.add_named(&names.right_window, remember::<K, W>(right_store));
+        left_kept.uses_events(EventUse::Windowed);
+        right_kept.uses_events(EventUse::Windowed);
         left_kept.connect([left_store]);
         right_kept.connect([right_store]);
 

@@ -11,6 +11,7 @@ use crate::{
     pattern::{Match, Pattern, Select, detect},
     processor::{Processor, custom},
     serde::Nullable,
+    task::EventUse,
     topology::StoreKind,
 };
 use std::sync::Arc;
@@ -97,6 +98,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         let id = self.place.builder().add_store(spec);
         let place = input.add_named(&name, detect::<K, V, R>(pattern, id, select, timed_out));
         place.uses_time([], true);
+        place.uses_events(EventUse::Windowed);
         place.connect([id]);
         KStream::new(place, false)
     }
@@ -141,6 +143,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
             place.builder().activate(*id);
         }
         place.uses_time(ids.clone(), true);
+        place.uses_events(EventUse::Effect("a processor"));
         place.connect(ids);
         KStream::new(place, is_rekeyed)
     }

@@ -65,12 +65,20 @@ pub(super) fn commit_time(event: &[u8]) -> Option<i64> {
     serde_json::from_slice::<Event>(event).ok().map(|event| event.source.ts_ms)
 }
 
+fn is_of_snapshot(event: &[u8]) -> bool {
+    serde_json::from_slice::<serde_json::Value>(event).is_ok_and(|event| event["source"]["snapshot"] == "true")
+}
+
 /// What the value of a record means for its reader.
 pub(crate) enum Content<'a> {
     /// A value, or null.
     Value(Option<Cow<'a, [u8]>>),
+    /// The row after a change event.
+    Row(Vec<u8>, Operation),
     /// All rows of the table were removed.
     Truncation,
+    /// The source sends all rows again, and has truncated only the topic.
+    Reload,
 }
 
 /// The row after the event, which is null for a deletion.
@@ -82,8 +90,9 @@ pub(super) fn row_after(event: &[u8]) -> Result<Content<'static>, FormatError> {
     };
     match serde_json::from_slice(event).map_err(other)? {
         Change { op: Operation::Delete, .. } => Ok(Content::Value(None)),
+        Change { op: Operation::Truncate, .. } if is_of_snapshot(event) => Ok(Content::Reload),
         Change { op: Operation::Truncate, .. } => Ok(Content::Truncation),
-        Change { after: Some(row), .. } => Ok(Content::Value(Some(row.get().as_bytes().to_vec().into()))),
+        Change { after: Some(row), op } => Ok(Content::Row(row.get().as_bytes().to_vec(), op)),
         Change { op, .. } => {
             Err(FormatError::Invalid(format!("a change event of the kind {op:?} has no row for a table")))
         }

@@ -5,6 +5,7 @@ use super::{
     schema::{Fields, Type, misfit},
     trace::{SchemaError, fields_of},
 };
+use levada_streams_protocol::Output;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
@@ -62,8 +63,13 @@ impl ChangeWriter {
     }
 
     /// `None` if [`Self::formats`] fails.
-    pub(crate) fn truncation(&self, given: &Formats) -> Option<Truncation> {
-        Some(Truncation { table: self.table.clone(), format: self.formats(given).ok()?.value? })
+    pub(crate) fn table(&self, given: &Formats) -> Option<ChangeTable> {
+        let names = |fields: &Fields| fields.iter().map(|(name, _)| (*name).to_owned()).collect::<Vec<_>>();
+        let key = names(&self.key);
+        let others = names(&self.value).into_iter().filter(|name| !key.contains(name));
+        let declared = Output { columns: key.iter().cloned().chain(others).collect(), key, first_offset: 0 };
+
+        Some(ChangeTable { table: self.table.clone(), declared, format: self.formats(given).ok()?.value? })
     }
 
     /// The event that sets a key's row, or deletes it. Keys and values are JSON.
@@ -92,16 +98,17 @@ impl ChangeWriter {
     }
 }
 
-/// The event that removes all rows of a topic's table.
+/// What is known of a topic's table without its types: its columns, and the event that removes all its rows.
 #[derive(Clone, Debug)]
-pub(crate) struct Truncation {
+pub(crate) struct ChangeTable {
     table: String,
     format: Format,
+    pub declared: Output,
 }
 
-impl Truncation {
-    /// The value of its record, which has no key.
-    pub(crate) fn encode(&self, topic: &str, now_ms: i64) -> Result<Vec<u8>, FormatError> {
+impl ChangeTable {
+    /// The value of a truncation's record, which has no key.
+    pub(crate) fn truncation(&self, topic: &str, now_ms: i64) -> Result<Vec<u8>, FormatError> {
         let source = json!({"connector": CONNECTOR, "table": self.table, "ts_ms": now_ms});
         let event = json!({"before": null, "after": null, "source": source, "op": "t", "ts_ms": now_ms});
         self.format.write(topic, "value", event.to_string().as_bytes())

@@ -5,7 +5,7 @@ use num_bigint::BigInt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{
     fmt,
-    ops::{Add, Sub},
+    ops::{Add, Mul, Sub},
 };
 
 /// A decimal's name in `serde` is this prefix, and a zero for each place. A derived schema gets the scale from it.
@@ -20,11 +20,15 @@ pub(super) fn scale_in(name: &str) -> Option<usize> {
 /// A decimal with `SCALE` places and up to 38 digits, as a count of its smallest unit.
 ///
 /// In [`crate::Json`] it is a string, as a [`crate::Format`] reads it, and [`crate::Produced::cdc`] writes it as a
-/// decimal column. It is never rounded: a value with more places is an error, and an overflow panics.
+/// decimal column. Reading a value with more places is an error, and an overflow panics.
+///
+/// A product has the places of its left factor. It is rounded half away from zero, as by SQL's `round`.
 ///
 /// ```
 /// use levada_streams::Decimal;
 /// assert_eq!((Decimal::<2>(1250) + Decimal(5)).to_string(), "12.55");
+/// assert_eq!((Decimal::<2>(1250) * 3).to_string(), "37.50");
+/// assert_eq!((Decimal::<2>(1250) * Decimal::<3>(190)).to_string(), "2.38");
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Decimal<const SCALE: usize>(pub i128);
@@ -42,6 +46,27 @@ impl<const SCALE: usize> Sub for Decimal<SCALE> {
 
     fn sub(self, other: Self) -> Self {
         Self(self.0.strict_sub(other.0))
+    }
+}
+
+impl<const SCALE: usize> Mul<i64> for Decimal<SCALE> {
+    type Output = Self;
+
+    fn mul(self, factor: i64) -> Self {
+        Self(self.0.strict_mul(factor.into()))
+    }
+}
+
+impl<const SCALE: usize, const OTHER: usize> Mul<Decimal<OTHER>> for Decimal<SCALE> {
+    type Output = Self;
+
+    fn mul(self, factor: Decimal<OTHER>) -> Self {
+        // The exact product can exceed 128 bits although the rounded one fits.
+        let exact = BigInt::from(self.0) * factor.0;
+        let unit = 10_i128.strict_pow(OTHER as u32);
+        let half = unit / 2 * self.0.signum() * factor.0.signum();
+
+        Self(i128::try_from((exact + half) / unit).expect("the product of two decimals overflows"))
     }
 }
 
@@ -93,6 +118,15 @@ impl<'de> de::Visitor<'de> for UnitsVisitor {
 mod tests {
     use super::*;
     use serde_json::{from_value, json};
+
+    #[test]
+    fn a_product_is_rounded_half_away_from_zero() {
+        let tenths = [14, 15, 25, -14, -15].map(|units| (Decimal::<2>(units) * Decimal::<1>(1)).0);
+        assert_eq!(tenths, [1, 2, 3, -1, -2]);
+
+        let large = Decimal::<18>(10_i128.pow(27));
+        assert_eq!(large * large * -2, Decimal(-2 * 10_i128.pow(36)));
+    }
 
     #[test]
     fn a_decimal_is_exact_or_an_error() {

@@ -18,17 +18,19 @@ mod registry;
 #[cfg(feature = "registry")]
 mod registry_client;
 mod schema;
+mod timestamp;
 mod topic_format;
 mod trace;
 mod unavailable;
 
 pub(crate) use change_event::Content;
 pub use change_event::{ChangeEvent, Operation};
-pub(crate) use change_writer::{ChangeWriter, Truncation};
+pub(crate) use change_writer::{ChangeTable, ChangeWriter};
 pub(crate) use columns::{Columns, Outline};
 pub use fixed_decimal::Decimal;
 #[cfg(feature = "registry")]
 pub use registry::{RegistrySchema, SchemaRegistry};
+pub use timestamp::Timestamp;
 pub use topic_format::Format;
 pub(crate) use topic_format::{FormatError, Formats};
 pub(crate) use trace::SchemaError;

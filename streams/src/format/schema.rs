@@ -17,6 +17,7 @@ pub(super) enum Type {
     Float32,
     Float64,
     String,
+    Timestamp,
     Decimal { scale: usize },
     Optional(Box<Type>),
     Array(Box<Type>),
@@ -33,7 +34,7 @@ impl Type {
         match self {
             Self::Boolean => json.is_boolean(),
             Self::Int32 => json.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
-            Self::Int64 => json.is_i64(),
+            Self::Int64 | Self::Timestamp => json.is_i64(),
             Self::Float32 | Self::Float64 => json.is_number(),
             Self::String | Self::Decimal { .. } => json.is_string(),
             Self::Optional(inner) => json.is_null() || inner.accepts(json),
@@ -55,6 +56,9 @@ impl Type {
             Self::Float32 => json!({"type": "float"}),
             Self::Float64 => json!({"type": "double"}),
             Self::String => json!({"type": "string"}),
+            Self::Timestamp => {
+                json!({"type": "int64", "name": "org.apache.kafka.connect.data.Timestamp", "version": 1})
+            }
             Self::Decimal { scale } => {
                 let parameters =
                     json!({"scale": scale.to_string(), "connect.decimal.precision": PRECISION.to_string()});
@@ -79,6 +83,7 @@ impl Type {
             Self::Float32 => json!("float"),
             Self::Float64 => json!("double"),
             Self::String => json!("string"),
+            Self::Timestamp => json!({"type": "long", "logicalType": "timestamp-millis"}),
             Self::Decimal { scale } => {
                 json!({"type": "bytes", "logicalType": "decimal", "precision": PRECISION, "scale": scale})
             }

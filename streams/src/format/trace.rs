@@ -5,6 +5,7 @@
 use super::{
     fixed_decimal::scale_in,
     schema::{Fields, Type},
+    timestamp,
 };
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor, value::StrDeserializer};
 use std::{any::type_name, fmt};
@@ -20,8 +21,8 @@ pub(crate) enum SchemaError {
     #[error("in the field `{0}`, {1}")]
     Field(&'static str, #[source] Box<SchemaError>),
     #[error(
-        "the type has no fixed schema ({0}): use structs of `bool`, numbers, `Decimal`, `String`, enums without data, \
-         `Option` and `Vec`, without `flatten` or `alias`"
+        "the type has no fixed schema ({0}): use structs of `bool`, numbers, `Decimal`, `Timestamp`, `String`, \
+         enums without data, `Option` and `Vec`, without `flatten` or `alias`"
     )]
     Unsupported(String),
     #[error("its format has a schema: use `Format::connect_json` or `Format::registry`")]
@@ -110,7 +111,11 @@ impl<'de> Deserializer<'de> for &mut Tracer {
         visitor: V,
     ) -> Result<V::Value, SchemaError> {
         let (sample, inner) = self.part("", |part| visitor.visit_newtype_struct(part))?;
-        self.found = Some(scale_in(name).map_or(inner, |scale| Type::Decimal { scale }));
+        self.found = Some(match scale_in(name) {
+            Some(scale) => Type::Decimal { scale },
+            None if name == timestamp::NAME => Type::Timestamp,
+            None => inner,
+        });
         Ok(sample)
     }
 

@@ -3,6 +3,7 @@
 //! Behaviour that looks odd but matches Kafka Streams is marked as such in a comment.
 
 pub(crate) mod aggregate;
+pub(crate) mod cdc_table;
 pub(crate) mod change;
 pub(crate) mod foreign_key;
 pub(crate) mod grace_join;

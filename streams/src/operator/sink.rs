@@ -5,7 +5,7 @@ use crate::{
     format::{ChangeWriter, Format, FormatError, Formats},
     operator::stateless::stateless,
     serde::{Json, Nullable, SerdeError},
-    task::{Context, Operator, Row},
+    task::{Context, Operator, Row, TableSignal},
     topology::Make,
 };
 use std::{marker::PhantomData, sync::Arc};
@@ -29,8 +29,8 @@ impl<K: Nullable, V: Nullable> Operator for Sink<K, V> {
         ctx.send(topic, partition, (key, value), row.timestamp, row.headers)
     }
 
-    fn truncate(&mut self, ctx: Context<'_>, timestamp: i64) -> Result<(), ProcessError> {
-        ctx.send_truncation(timestamp)
+    fn signal(&mut self, ctx: Context<'_>, signal: TableSignal, timestamp: i64) -> Result<(), ProcessError> {
+        ctx.send_signal(signal, timestamp)
     }
 }
 

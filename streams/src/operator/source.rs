@@ -2,10 +2,10 @@
 
 use crate::{
     error::{Failure, ProcessError},
-    format::{Columns, Content, FormatError, Formats, Outline, check_available},
+    format::{Columns, Content, FormatError, Formats, Operation, Outline, check_available},
     operator::timestamp::{Extractor, TIME_OF_EACH_ROW, time_of},
     serde::{Nullable, SerdeError, with_window_end},
-    task::{Children, Context, Raw, Row, Source, catch_panic},
+    task::{Children, Context, Envelope, Raw, ReadState, Row, RowKind, RowTag, Source, TableSignal, catch_panic},
     topology::Make,
 };
 use levada_client::producer::partitioner::partition_of;
@@ -73,7 +73,13 @@ impl<K: Nullable, V: Nullable> TopicSource<K, V> {
     }
 
     #[cold]
-    fn truncate(&self, ctx: Context<'_>, timestamp: i64, to: Children) -> Result<(), ProcessError> {
+    fn truncate(
+        &self,
+        ctx: Context<'_>,
+        signal: TableSignal,
+        timestamp: i64,
+        to: Children,
+    ) -> Result<(), ProcessError> {
         let reject = |cause: &str| Err(unreadable(ctx, "value", SerdeError::new::<V>(cause)));
         if !self.formats.is_table {
             return reject(
@@ -90,7 +96,47 @@ impl<K: Nullable, V: Nullable> TopicSource<K, V> {
 
         self.names.set(None);
         ctx.note_truncation();
-        ctx.forward_truncation(to, timestamp)
+        if signal == TableSignal::Reload && !ctx.is_global() {
+            self.note_read(ctx);
+        }
+        ctx.forward_signal(to, signal, timestamp)
+    }
+
+    /// Whether the topic's table sorts the rows of a read by their times.
+    fn is_sorted(&self, ctx: Context<'_>) -> bool {
+        self.formats.is_table && self.extractor.is_some() && ctx.feeds_windows()
+    }
+
+    /// Notes that a read lasts at least until the current record.
+    fn note_read(&self, ctx: Context<'_>) {
+        let last_offset = Some(ctx.origin().map_or(-1, |at| at.offset));
+        ctx.reads().input.set(ReadState { last_offset, is_held: self.is_sorted(ctx) });
+    }
+
+    /// Called for each row of a read, also for one that is then skipped.
+    fn follow_read(&self, ctx: Context<'_>, to: Children) -> Result<(), ProcessError> {
+        if !self.formats.is_table {
+            return Ok(());
+        }
+
+        if ctx.reads().input.get().last_offset.is_none() {
+            if !self.is_sorted(ctx) {
+                return Ok(());
+            }
+            ctx.forward_signal(to, TableSignal::BeginRead(ctx.partition()), TIME_OF_EACH_ROW)?;
+        }
+        self.note_read(ctx);
+        Ok(())
+    }
+
+    fn tag(&self, ctx: Context<'_>, operation: Operation) -> Option<RowTag> {
+        let kind = match operation {
+            Operation::Read if self.extractor.is_some() => RowKind::Read,
+            Operation::Read => RowKind::ReadWithoutTime,
+            Operation::Create if self.formats.is_table && ctx.feeds_windows() => RowKind::Inserted,
+            _ => return None,
+        };
+        Some(RowTag::new(kind, &ctx.origin()?.topic))
     }
 
     /// Tells the task's owner how a row fits the types, if its columns are not those of the previous row.
@@ -149,8 +195,9 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
         let key = self.for_timestamp(self.formats.read_key(raw.key));
         let value = match self.for_timestamp(self.formats.read_value(raw.value).map(Some)) {
             Some(Content::Value(value)) => value,
+            Some(Content::Row(row, _)) => Some(row.into()),
             // There is no row for the extractor. Each deletion gets the time of its row, so that a reload replaces it.
-            Some(Content::Truncation) => return TIME_OF_EACH_ROW,
+            Some(Content::Truncation | Content::Reload) => return TIME_OF_EACH_ROW,
             None => None,
         };
         if self.failure.borrow().is_some() {
@@ -168,13 +215,19 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
         }
         let key = self.formats.read_key(raw.key).map_err(|error| unconverted::<K>(ctx, "key", error))?;
         let invalid_value = |error| unconverted::<V>(ctx, "value", error);
-        let value = match self.formats.read_value(raw.value).map_err(invalid_value)? {
-            Content::Value(value) => value,
-            Content::Truncation => return self.truncate(ctx, raw.timestamp, to),
+        let raw = Raw { key: key.as_deref(), ..raw };
+        let (row, operation) = match self.formats.read_value(raw.value).map_err(invalid_value)? {
+            Content::Row(row, operation) => (row, operation),
+            Content::Value(value) => return self.forward(ctx, Raw { value: value.as_deref(), ..raw }, to),
+            Content::Truncation => return self.truncate(ctx, TableSignal::Truncate, raw.timestamp, to),
+            Content::Reload => return self.truncate(ctx, TableSignal::Reload, raw.timestamp, to),
         };
 
-        let raw = Raw { key: key.as_deref(), value: value.as_deref(), ..raw };
-        let Some(row) = raw.value.filter(|_| self.formats.rows) else { return self.forward(ctx, raw, to) };
+        let row = row.as_slice();
+        let raw = Raw { value: Some(row), ..raw };
+        if operation == Operation::Read {
+            self.follow_read(ctx, to)?;
+        }
 
         if self.formats.is_table && key.is_none() {
             let cause = "the row has no key; give its table a primary key or set the source's message.key.columns, \
@@ -187,9 +240,19 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
         checked.unwrap_or_else(|panic| Err(FormatError::Invalid(panic.to_string()))).map_err(invalid_value)?;
 
         // Only a row that decodes shows which columns the types read.
-        self.forward(ctx, raw, to)?;
+        let envelope = Envelope { tag: self.tag(ctx, operation), ..ctx.envelope() };
+        ctx.with_envelope(envelope, || self.forward(ctx, raw, to))?;
         self.note_columns(ctx, raw.key, row, outline);
         Ok(())
+    }
+
+    fn signal(&self, ctx: Context<'_>, signal: TableSignal, time: i64, to: Children) -> Result<(), ProcessError> {
+        match signal {
+            TableSignal::EndRead(_) => ctx.reads().input.set(ReadState::default()),
+            _ if self.is_sorted(ctx) => self.note_read(ctx),
+            _ => return Ok(()),
+        }
+        ctx.forward_signal(to, signal, if self.extractor.is_some() { TIME_OF_EACH_ROW } else { time.max(0) })
     }
 }
 

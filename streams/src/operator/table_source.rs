@@ -4,16 +4,16 @@ use crate::{
     error::ProcessError,
     operator::{timestamp::TIME_OF_EACH_ROW, view::OldValues},
     serde::{Nullable, Serde},
-    store::Written,
-    task::{Context, Operator, Row, Table, Versions},
+    store::{Written, read_notes},
+    task::{Context, Operator, Row, Table, TableSignal, Versions},
     topology::{Make, StoreId, StoreKind},
 };
 use std::{marker::PhantomData, sync::Arc};
 
 /// The rows that a truncation deletes in one step. Results are sent and committed between steps (invariant 9).
-const TRUNCATION_ROWS: usize = 256;
+pub(super) const STEP_ROWS: usize = 256;
 /// A step also ends after this many results, because one row can have many in a join.
-const TRUNCATION_RESULTS: usize = 4096;
+pub(super) const STEP_RESULTS: usize = 4096;
 
 #[derive(Debug, thiserror::Error)]
 #[error("the table was truncated, and has no store that lists its rows: name its store, and reset the application")]
@@ -24,15 +24,15 @@ struct NoStore;
     "the table was truncated, and a row whose `with_timestamps` time is before the history can't be deleted or loaded \
      again: pass `with_history` a duration that covers the oldest row"
 )]
-struct BeforeHistory;
+pub(super) struct BeforeHistory;
 
-struct TableSource<K, V> {
-    store: StoreId,
-    has_history: bool,
-    is_kept: bool,
+pub(super) struct TableSource<K, V> {
+    pub store: StoreId,
+    pub has_history: bool,
+    pub is_kept: bool,
     sends_old: bool,
     /// Where an unfinished truncation continues. It only saves work: the rows before it have been deleted.
-    cursor: Vec<u8>,
+    pub cursor: Vec<u8>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -53,37 +53,9 @@ impl<K: Nullable, V: Nullable> Operator for TableSource<K, V> {
         self.update(ctx, row, key, &row.value::<V>(ctx)?.as_option())
     }
 
-    fn truncate(&mut self, ctx: Context<'_>, timestamp: i64) -> Result<(), ProcessError> {
-        if !self.is_kept {
-            return Err(ctx.user_error(Box::new(NoStore)));
-        }
-
-        let cursor = std::mem::take(&mut self.cursor);
-        let (keys, mut next) = ctx.read_store(self.store, |store| {
-            let page = store.keys(&cursor, TRUNCATION_ROWS)?;
-            let keys = page.keys.iter().map(|key| K::NonNull::decode(key)).collect::<Result<Vec<_>, _>>()?;
-            Ok((keys, page.next))
-        })?;
-
-        let limit = ctx.unsent_records() + TRUNCATION_RESULTS;
-        for key in &keys {
-            if ctx.unsent_records() >= limit {
-                next = Some(cursor);
-                break;
-            }
-
-            let Some(written) = self.written_at(ctx, key)? else { continue };
-            // A versioned table ignores a deletion that is older than its row.
-            let row = Row::new(key, &(), timestamp.max(written), Context::no_headers());
-            self.update(ctx, row, key, &None)?;
-
-            if self.has_history && timestamp == TIME_OF_EACH_ROW && self.written_at(ctx, key)?.is_some() {
-                return Err(ctx.user_error(Box::new(BeforeHistory)));
-            }
-        }
-
-        if let Some(next) = next {
-            self.cursor = next;
+    fn signal(&mut self, ctx: Context<'_>, signal: TableSignal, timestamp: i64) -> Result<(), ProcessError> {
+        let is_truncation = matches!(signal, TableSignal::Truncate | TableSignal::Reload);
+        if is_truncation && !self.delete_rows(ctx, timestamp, None)? {
             ctx.repeat_record();
         }
         Ok(())
@@ -91,19 +63,68 @@ impl<K: Nullable, V: Nullable> Operator for TableSource<K, V> {
 }
 
 impl<K: Nullable, V: Nullable> TableSource<K, V> {
-    /// The timestamp of a key's row, if it has one.
-    fn written_at(&self, ctx: Context<'_>, key: &K::NonNull) -> Result<Option<i64>, ProcessError> {
-        let found: Option<(Vec<u8>, i64)> = if self.has_history {
-            Versions::at(self.store).get(ctx, key, i64::MAX)?
+    pub(super) fn new(store: StoreId, kind: StoreKind, old: &OldValues) -> Self {
+        let has_history = matches!(kind, StoreKind::Versioned { .. });
+        Self { store, has_history, is_kept: false, sends_old: old.are_sent(), cursor: Vec::new(), types: PhantomData }
+    }
+
+    /// Deletes some rows, except those that a `reload` has marked. Returns whether all are deleted.
+    pub(super) fn delete_rows(
+        &mut self,
+        ctx: Context<'_>,
+        timestamp: i64,
+        reload: Option<i64>,
+    ) -> Result<bool, ProcessError> {
+        if !self.is_kept {
+            return Err(ctx.user_error(Box::new(NoStore)));
+        }
+
+        let cursor = std::mem::take(&mut self.cursor);
+        let (keys, mut next) = ctx.read_store(self.store, |store| {
+            let page = store.keys(&cursor, STEP_ROWS)?;
+            let mut keys = Vec::new();
+            for key in &page.keys {
+                if reload.is_none() || read_notes::mark_of(store, key)? != reload {
+                    keys.push(K::NonNull::decode(key)?);
+                }
+            }
+            Ok((keys, page.next))
+        })?;
+
+        let limit = ctx.unsent_records() + STEP_RESULTS;
+        for key in &keys {
+            if ctx.unsent_records() >= limit {
+                next = Some(cursor);
+                break;
+            }
+
+            let Some((_, written)) = self.stored(ctx, key)? else { continue };
+            // A versioned table ignores a deletion that is older than its row.
+            let row = Row::new(key, &(), timestamp.max(written), Context::no_headers());
+            self.update(ctx, row, key, &None)?;
+
+            if self.has_history && timestamp == TIME_OF_EACH_ROW && self.stored(ctx, key)?.is_some() {
+                return Err(ctx.user_error(Box::new(BeforeHistory)));
+            }
+        }
+
+        let is_finished = next.is_none();
+        self.cursor = next.unwrap_or_default();
+        Ok(is_finished)
+    }
+
+    /// A key's serialized row and its timestamp.
+    pub(super) fn stored(&self, ctx: Context<'_>, key: &K::NonNull) -> Result<Option<(Vec<u8>, i64)>, ProcessError> {
+        if self.has_history {
+            Versions::at(self.store).get(ctx, key, i64::MAX)
         } else {
-            Table::at(self.store).get(ctx, key)?
-        };
-        Ok(found.map(|(_, timestamp)| timestamp))
+            Table::at(self.store).get(ctx, key)
+        }
     }
 
     /// Stores a row or its deletion, and forwards the change.
     #[expect(clippy::ref_option, reason = "the reference is forwarded as it is")]
-    fn update(
+    pub(super) fn update(
         &self,
         ctx: Context<'_>,
         row: Row<'_>,
@@ -143,16 +164,5 @@ pub(crate) fn table_source<K: Nullable, V: Nullable>(
     kind: StoreKind,
     old: Arc<OldValues>,
 ) -> Make<dyn Operator> {
-    let has_history = matches!(kind, StoreKind::Versioned { .. });
-    Arc::new(move || {
-        let sends_old = old.are_sent();
-        Box::new(TableSource::<K, V> {
-            store,
-            has_history,
-            is_kept: false,
-            sends_old,
-            cursor: Vec::new(),
-            types: PhantomData,
-        })
-    })
+    Arc::new(move || Box::new(TableSource::<K, V>::new(store, kind, &old)))
 }

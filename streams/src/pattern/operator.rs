@@ -10,7 +10,7 @@ use crate::{
     error::ProcessError,
     serde::{Nullable, window_end, with_window_end},
     store::{Held, Update},
-    task::{Context, Operator, Raw, Row},
+    task::{Context, Operator, Raw, Row, RowKind},
     topology::{Make, StoreId},
 };
 use std::{collections::HashMap, marker::PhantomData, sync::Arc};
@@ -195,6 +195,10 @@ impl<K: Nullable, V: Nullable, R: 'static> Operator for Detect<K, V, R> {
             return Ok(());
         };
         let before = self.stream_time;
+        ctx.note_miscounted(|kind| {
+            kind == RowKind::ReadWithoutTime || (kind == RowKind::Read && row.timestamp < self.due_at(before))
+        });
+
         self.stream_time = ctx.time_after(before, row.timestamp);
         let due = self.due_at(self.stream_time);
         if self.pattern.grace.is_some() && row.timestamp < self.due_at(ctx.lateness_time(self.stream_time)) {

@@ -12,6 +12,7 @@ use crate::store::SyncPoint;
 use levada_client::{ClientError, offsets::CommittedOffset};
 use levada_env::Instant;
 use levada_kafka_wire::ErrorCode;
+use levada_streams_protocol::Declaration;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 /// How often records that have been processed are deleted from repartition topics.
@@ -78,6 +79,12 @@ impl StreamThread {
         for running in self.tasks.values() {
             let times = running.task.graph().window_times();
             offsets.extend(running.task.inputs().iter().filter_map(|input| {
+                let mut times = times.clone();
+                input.read.add_to(&mut times);
+                if self.shared.topology.is_cdc_table(&input.topic) {
+                    times.insert(Declaration::COMMIT_MARKER.to_owned(), 1);
+                }
+
                 let (topic, metadata) = (input.topic.clone(), metadata(input.processed_time, &times));
                 Some(CommittedOffset { topic, partition: input.partition, offset: input.position?, metadata })
             }));

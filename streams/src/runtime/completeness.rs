@@ -8,22 +8,27 @@ use super::{
     column_history::ColumnHistory,
     metadata::{Metadata, Update},
 };
-use crate::{format::Columns, task::Origin, topology::Topology};
+use crate::{
+    format::Columns,
+    task::{Origin, RowKind, RowTag},
+    topology::Topology,
+};
 use levada_client::{
     Admin, ClientError, Consumer,
     admin::{EARLIEST, LATEST},
     consumer::Added,
 };
+use levada_streams_protocol::Loss;
 use parking_lot::Mutex;
 use serde_json::json;
 use std::{collections::BTreeMap, sync::Arc};
 
-const LOSS_PREFIX: &str = "loss/";
+const LOSS_PREFIX: &str = Loss::PREFIX;
 
 /// The incomplete inputs of an application.
 pub(super) struct Completeness {
     topology: Arc<Topology>,
-    metadata: Metadata,
+    pub metadata: Metadata,
     /// The losses of this instance's global tables, which it finds again at each start.
     pub global: Arc<Mutex<Vec<IncompleteInput>>>,
     /// The partitions of the input topics that did not exist at the last check.
@@ -40,6 +45,26 @@ impl Completeness {
         reports.extend_from_slice(&self.global.lock());
         reports.extend_from_slice(&self.deleted.lock());
         reports
+    }
+
+    /// The report of a row that a window or a pattern has miscounted, unless it is open already.
+    pub(super) fn new_report_of(&self, tag: RowTag) -> Option<IncompleteInput> {
+        let topic = self.topology.source_topics().into_iter().find(|topic| tag.is_of(topic))?;
+        let loss = if tag.kind == RowKind::Corrected { InputLoss::CorrectedRows } else { InputLoss::UnorderedRows };
+
+        let report = IncompleteInput::new(&self.topology, topic, 0, loss);
+        self.metadata.get::<IncompleteInput>(&key(&report)).is_none().then_some(report)
+    }
+
+    /// Shows the losses of this instance's global tables to the worker.
+    pub(super) async fn publish_global(&self) -> Result<(), ClientError> {
+        let own = self.global.lock().clone();
+        if self.metadata.get::<Vec<IncompleteInput>>(Loss::GLOBAL_KEY).unwrap_or_default() == own {
+            return Ok(());
+        }
+
+        let entries = own.iter().map(IncompleteInput::entry).collect();
+        self.metadata.update(&[(Loss::GLOBAL_KEY.to_owned(), Some(entries))]).await
     }
 
     pub(super) async fn refresh(&self) -> Result<(), ClientError> {
@@ -196,5 +221,5 @@ fn columns_key(topic: &str, partition: i32) -> String {
 /// Logs a new report, and returns its entry.
 fn opening(report: &IncompleteInput) -> Update {
     report.log();
-    (key(report), Some(json!(report)))
+    (key(report), Some(report.entry()))
 }

@@ -44,6 +44,8 @@ pub enum ConfigError {
 /// | `check.key.partitions` | `true` | stop at a record whose key does not hash to its partition, if its topic is joined with a repartitioned one |
 /// | `watermark.enabled` | `true` | stream time behind a repartition topic is the minimum over the upstream tasks; `false` takes the largest timestamp, as Kafka Streams does |
 /// | `watermark.interval.ms` | 500 | how often upstream tasks commit their progress, and instances read it |
+/// | `resync.automatic` | by the topology | whether Levada's worker may have the rows of all input tables sent again, to repair them |
+/// | `table.read.idle.ms` | ask the worker, or 15000 without one | a CDC source's read of a table has ended if none of its rows has arrived for this long |
 /// | `watermark.idle.ms` | 1000 | an upstream task at the end of its input no longer holds the watermark back once its time has not advanced for this long |
 /// | `metadata.max.age.ms` | 30000 (Kafka Streams: 300000) | how often added input partitions and incomplete input are looked for and reported, and global tables are checked for missed deletions |
 /// | `input.topics.wait.ms` | 0 | how long the start waits for missing input topics, such as that of an empty table; -1 is no limit; not in Kafka Streams |
@@ -81,6 +83,8 @@ pub struct StreamsConfig {
     pub(crate) has_watermarks: bool,
     pub(crate) watermark_interval: Duration,
     pub(crate) watermark_idle: Duration,
+    pub(crate) allows_resync: Option<bool>,
+    pub(crate) read_idle: Option<Duration>,
     pub(crate) metadata_max_age: Duration,
     pub(crate) topics_wait: Duration,
     pub(crate) accepted_topology: Option<String>,
@@ -137,6 +141,8 @@ impl StreamsConfig {
             has_watermarks: true,
             watermark_interval: Duration::from_millis(500),
             watermark_idle: Duration::from_secs(1),
+            allows_resync: None,
+            read_idle: None,
             metadata_max_age: Duration::from_secs(30),
             topics_wait: Duration::ZERO,
             accepted_topology: None,
@@ -340,6 +346,8 @@ impl StreamsConfig {
             "watermark.enabled" => self.has_watermarks = value.parse().map_err(|_| "use `true` or `false`")?,
             "watermark.interval.ms" => self.watermark_interval = Duration::from_millis(number(value, 1)? as u64),
             "metadata.max.age.ms" => self.metadata_max_age = millis(value)?.max(Duration::from_millis(100)),
+            "resync.automatic" => self.allows_resync = Some(value.parse().map_err(|_| "use `true` or `false`")?),
+            "table.read.idle.ms" => self.read_idle = Some(millis(value)?),
             "watermark.idle.ms" => self.watermark_idle = millis(value)?,
             "input.topics.wait.ms" => self.topics_wait = if value == "-1" { Duration::MAX } else { millis(value)? },
             "accept.topology" => self.accepted_topology = Some(value.to_owned()),

@@ -3,17 +3,18 @@
 use super::{ConfigError, PlanError};
 use crate::{error::ProcessError, store::StoreError};
 use levada_client::ClientError;
+use std::fmt;
 
 /// Why an application does not start, or has stopped.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 pub enum StreamsError {
     /// A setting is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// Stores or topics have generated names.
     #[error(
-        "these stores and topics have numbered names, which change with the topology so that state is lost: {0}. Name them, or set \
-         ensure.explicit.internal.resource.naming=false"
+        "these stores and topics have numbered names, which change with the topology so that state is lost: {0}. Name them, as with \
+         `.named(\"NAME\")` before a grouping, a join or `detect`, or set ensure.explicit.internal.resource.naming=false"
     )]
     Unnamed(String),
     /// The application to be reset is still running.
@@ -34,4 +35,11 @@ pub enum StreamsError {
     /// A thread could not be started, or ended by a panic.
     #[error("a thread of the application failed: {0}")]
     Thread(String),
+}
+
+/// Prints the message, because that is what a `main` shows of the error that it returns.
+impl fmt::Debug for StreamsError {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, out)
+    }
 }

@@ -1,8 +1,11 @@
 //! The report that an application has missed records of its input.
 
-use crate::topology::{TableInput, Topology};
+use crate::topology::Topology;
 use levada_client::consumer::Lost;
+use levada_env::Env;
+use levada_streams_protocol::Loss;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::{collections::BTreeSet, fmt};
 
 /// An input partition of which the results lack records or columns. Its `Display` includes the remedy.
@@ -55,12 +58,16 @@ pub enum InputLoss {
     /// The topic has librdkafka's default partitioner, and is joined with one that has Java's. The report names
     /// partition 0, and applies to all.
     OtherPartitioner,
+    /// Rows that the source has read from its table came too late for their windows, or reached a pattern out of order.
+    UnorderedRows,
+    /// A repair has changed rows that windows or patterns had already counted.
+    CorrectedRows,
 }
 
 impl InputLoss {
     /// Whether it concerns a whole topic, rather than the records of one partition.
     fn is_of_topic(self) -> bool {
-        matches!(self, Self::Restored | Self::OtherPartitioner)
+        matches!(self, Self::Restored | Self::OtherPartitioner | Self::UnorderedRows | Self::CorrectedRows)
     }
 
     /// The label `reason` of the metric.
@@ -74,13 +81,15 @@ impl InputLoss {
             Self::PartialKey { .. } => "partial_key",
             Self::Restored => "restored",
             Self::OtherPartitioner => "other_partitioner",
+            Self::UnorderedRows => "unordered_rows",
+            Self::CorrectedRows => "corrected_rows",
         }
     }
 }
 
 impl IncompleteInput {
     pub(super) fn new(topology: &Topology, topic: &str, partition: i32, loss: InputLoss) -> Self {
-        let is_cdc_table = topology.tables.get(topic) == Some(&TableInput::ChangeEvents);
+        let is_cdc_table = topology.is_cdc_table(topic);
         Self { topic: topic.to_owned(), partition, loss, is_cdc_table, columns: Vec::new() }
     }
 
@@ -113,7 +122,11 @@ impl IncompleteInput {
             InputLoss::Gap { end_offset, .. } => offset >= end_offset,
             InputLoss::MissingStart { .. } | InputLoss::TopicRecreated => true,
             InputLoss::MissingColumn { offset: row } | InputLoss::PartialKey { offset: row } => offset > row,
-            InputLoss::TopicDeleted | InputLoss::Restored | InputLoss::OtherPartitioner => false,
+            InputLoss::TopicDeleted
+            | InputLoss::Restored
+            | InputLoss::OtherPartitioner
+            | InputLoss::UnorderedRows
+            | InputLoss::CorrectedRows => false,
         };
         self.topic == topic && is_after
     }
@@ -121,61 +134,101 @@ impl IncompleteInput {
     pub(super) fn log(&self) {
         tracing::error!(reason = self.loss.label(), "{self}");
     }
+
+    /// Its value in the application's metadata, which the worker reads too.
+    pub(super) fn entry(&self) -> Value {
+        let lacks_start = matches!(self.loss, InputLoss::MissingStart { .. });
+        let lacks_records = lacks_start || matches!(self.loss, InputLoss::Gap { .. } | InputLoss::TopicRecreated);
+        let shown = Loss {
+            topic: self.topic.clone(),
+            message: self.message(),
+            advice: self.advice(),
+            needs_rows: self.is_cdc_table && lacks_records,
+            lacks_start,
+            found_at_ms: Env::real().clock.wall_ms(),
+        };
+
+        let parts = [json!(self), json!(shown)];
+        Value::Object(parts.iter().filter_map(Value::as_object).flat_map(Clone::clone).collect())
+    }
+
+    fn message(&self) -> String {
+        let Self { topic, partition, .. } = self;
+        let columns = self.columns.join("`, `");
+
+        let cause = match self.loss {
+            InputLoss::Restored => {
+                format!(
+                    "the cluster was restored, so the targets of {topic} can have rows that the application does not know"
+                )
+            }
+            InputLoss::OtherPartitioner => format!(
+                "a join misses matches, because {topic} has librdkafka's default partitioner and the other topic has Java's"
+            ),
+            InputLoss::UnorderedRows => {
+                format!("windows or patterns can be wrong, because rows of {topic} were not read in the order of time")
+            }
+            InputLoss::CorrectedRows => {
+                format!(
+                    "windows or patterns can be wrong, because a repair has changed rows of {topic} that they had counted"
+                )
+            }
+            InputLoss::MissingStart { first_offset } => {
+                format!("its table lacks the records before offset {first_offset}")
+            }
+            InputLoss::Gap { start_offset, end_offset } => {
+                format!("offsets {start_offset} to {} were gone before they were read", end_offset - 1)
+            }
+            InputLoss::TopicDeleted => "the topic was deleted".to_owned(),
+            InputLoss::TopicRecreated => "the topic was deleted and created again".to_owned(),
+            InputLoss::MissingColumn { offset } => {
+                format!("the row at offset {offset} lacks `{columns}`, which earlier rows had")
+            }
+            InputLoss::PartialKey { .. } => format!("the key's type lacks `{columns}`, so rows can replace each other"),
+        };
+
+        if self.loss.is_of_topic() {
+            return cause;
+        }
+        format!("the input {topic}-{partition} is incomplete, so results can be wrong: {cause}")
+    }
+
+    fn advice(&self) -> String {
+        let resend = if self.is_cdc_table {
+            "Run `levada resync SOURCE TABLE`; unless the source has preset=changes, then call `dismiss_incomplete_input`"
+        } else {
+            "Write the missing records again if you can, and then call `dismiss_incomplete_input`"
+        };
+
+        let advice = match self.loss {
+            InputLoss::Restored => {
+                "Once their sinks run, stop all instances and run `levada-streams-reset`. If the restore has lost \
+                 nothing, call `dismiss_incomplete_input`"
+            }
+            InputLoss::OtherPartitioner => {
+                "Call `repartition` on its stream before the join, and reset the application"
+            }
+            InputLoss::UnorderedRows | InputLoss::CorrectedRows => {
+                "To compute them again, stop all instances and run `levada-streams-reset`. The topic has to be read with \
+                 `table` and `with_timestamps` for that"
+            }
+            InputLoss::PartialKey { .. } => {
+                "Complete the type and reset the application, or call `dismiss_incomplete_input` if its fields are unique"
+            }
+            InputLoss::MissingColumn { .. } => {
+                &format!("Give the field `#[serde(alias = \"NEW_NAME\")]`, or remove it. {resend}")
+            }
+            InputLoss::MissingStart { .. }
+            | InputLoss::Gap { .. }
+            | InputLoss::TopicDeleted
+            | InputLoss::TopicRecreated => resend,
+        };
+        advice.to_owned()
+    }
 }
 
 impl fmt::Display for IncompleteInput {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.loss.is_of_topic() {
-            write!(out, "the input {}-{} is incomplete, so results can be wrong: ", self.topic, self.partition)?;
-        }
-
-        match self.loss {
-            InputLoss::Restored => {
-                return write!(
-                    out,
-                    "the cluster was restored, so the targets of {} can have rows that the application does not know. \
-                     Once their sinks run, stop all instances and run `levada-streams-reset`. If the restore has lost \
-                     nothing, call `dismiss_incomplete_input`",
-                    self.topic
-                );
-            }
-            InputLoss::OtherPartitioner => {
-                return write!(
-                    out,
-                    "a join misses matches, because {} has librdkafka's default partitioner and the other topic has \
-                     Java's. Call `repartition` on its stream before the join, and reset the application",
-                    self.topic
-                );
-            }
-            InputLoss::MissingStart { first_offset } => {
-                write!(out, "its table lacks the records before offset {first_offset}")
-            }
-            InputLoss::Gap { start_offset, end_offset } => {
-                write!(out, "offsets {start_offset} to {} were gone before they were read", end_offset - 1)
-            }
-            InputLoss::TopicDeleted => out.write_str("the topic was deleted"),
-            InputLoss::TopicRecreated => out.write_str("the topic was deleted and created again"),
-            InputLoss::MissingColumn { offset } => write!(
-                out,
-                "the row at offset {offset} lacks `{}`, which earlier rows had. Give the field \
-                 `#[serde(alias = \"NEW_NAME\")]`, or remove it",
-                self.columns.join("`, `")
-            ),
-            InputLoss::PartialKey { .. } => {
-                return write!(
-                    out,
-                    "the key's type lacks `{}`, so rows can replace each other. Complete the type and reset the \
-                     application, or call `dismiss_incomplete_input` if its fields are unique",
-                    self.columns.join("`, `")
-                );
-            }
-        }?;
-
-        out.write_str(if self.is_cdc_table {
-            ". Run `levada resync SOURCE TABLE`; unless the source has preset=changes, then call \
-             `dismiss_incomplete_input`"
-        } else {
-            ". Write the missing records again if you can, and then call `dismiss_incomplete_input`"
-        })
+        write!(out, "{}. {}", self.message(), self.advice())
     }
 }

@@ -4,6 +4,7 @@ use super::{
     IncompleteInput, StreamsConfig, StreamsError,
     assign::TaskId,
     completeness::Completeness,
+    declaration,
     global::{GlobalTables, run as run_global},
     metadata::Metadata,
     metrics::Metrics,
@@ -162,7 +163,8 @@ impl KafkaStreams {
         let uses_disk = topology.stores.iter().any(|store| store.is_on_disk(config.is_persistent));
         let disk = uses_disk.then(|| DiskStores::open(&directory, config.state_memory)).transpose()?;
         let mut globals = runtime.block_on(GlobalTables::load(&topology, &cluster, &admin, &config))?;
-        let updates: Vec<_> = output_reset::entry(&topology, &metadata).into_iter().chain(description).collect();
+        let mut updates: Vec<_> = output_reset::entry(&topology, &metadata).into_iter().chain(description).collect();
+        updates.insert(0, runtime.block_on(declaration::entry(&topology, &config, &admin, &metadata))?);
         runtime.block_on(metadata.update(&updates))?;
 
         let global_losses = globals.as_ref().map(GlobalTables::losses).unwrap_or_default();

@@ -26,9 +26,9 @@ pub(super) fn entry(topology: &Topology, metadata: &Metadata) -> Option<Update> 
     let mut events = stored.clone();
     events.retain(|topic, _| topology.change_topics.contains_key(topic.as_str()));
 
-    for (topic, truncation) in &topology.change_topics {
+    for (topic, table) in &topology.change_topics {
         // The first result would fail for the same cause, and stop the application.
-        match truncation.encode(topic, Env::real().clock.wall_ms()) {
+        match table.truncation(topic, Env::real().clock.wall_ms()) {
             Ok(event) => {
                 events.insert(topic.to_string(), BASE64_STANDARD.encode(event));
             }

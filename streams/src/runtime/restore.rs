@@ -4,6 +4,7 @@ use super::{
     StreamsError,
     assign::TaskId,
     offset_metadata::window_times_in,
+    read_ends::ReadEnds,
     readiness::Readiness,
     replica::Replica,
     standby::MAX_UNCOMMITTED_BYTES,
@@ -54,6 +55,7 @@ impl StreamThread {
             changelogs,
             readiness: Readiness::default(),
             watermarks: Watermarks::default(),
+            read_ends: ReadEnds::default(),
             is_advancing: false,
             is_truncating: false,
         })

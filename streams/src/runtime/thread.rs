@@ -8,12 +8,13 @@ use super::{
     partitioners::Partitioners,
     plan::source_topics,
     query::Query,
+    read_ends::ReadEnds,
     readiness::Readiness,
     watermark::{Snapshots, Watermarks},
 };
 use crate::{
     outputs::Target,
-    task::{Input, Task},
+    task::{Input, ReadState, Task},
     topology::{Body, SinkTopic, Topics, sources},
 };
 use levada_client::{
@@ -46,6 +47,7 @@ pub(super) struct Running {
     /// Tracks the empty partitions that the task waits for.
     pub readiness: Readiness,
     pub watermarks: Watermarks,
+    pub read_ends: ReadEnds,
     /// Whether operators have unfinished work from the last advance of the watermarks.
     pub is_advancing: bool,
     /// Whether the task has interrupted a truncation, so that the thread can poll and commit.
@@ -132,6 +134,12 @@ impl StreamThread {
             self.report_losses().await?;
             for running in self.tasks.values_mut() {
                 running.task.advance_inputs(|input| self.consumer.position(&input.topic, input.partition));
+
+                let metadata = &self.shared.completeness.metadata;
+                running
+                    .read_ends
+                    .follow(&mut running.task, &self.consumer, metadata, self.shared.config.read_idle)
+                    .await?;
             }
             self.advance().await?;
             self.hold_back();
@@ -212,6 +220,9 @@ impl StreamThread {
         for topic in self.partitioners.take_mismatched() {
             gaps.push(IncompleteInput::new(&self.shared.topology, &topic, 0, InputLoss::OtherPartitioner));
         }
+        for tag in self.tasks.values().flat_map(|running| running.task.graph().reads.miscounted.take()) {
+            gaps.extend(self.shared.completeness.new_report_of(tag));
+        }
 
         let truncations: Vec<_> = self.tasks.values_mut().flat_map(|running| running.task.take_truncations()).collect();
         let columns: Vec<_> = self.tasks.values_mut().flat_map(|running| running.task.take_columns()).collect();
@@ -287,6 +298,7 @@ impl StreamThread {
         running.task.forget_inputs();
         running.readiness = Readiness::default();
         running.watermarks = Watermarks::default();
+        running.read_ends = ReadEnds::default();
         let topology = &self.shared.topology;
         for partition in partitions {
             let source = sources(topology, &topology.sub_topologies[id.0].nodes).find(|node| {
@@ -300,7 +312,13 @@ impl StreamThread {
             let Some(source) = source else { continue };
             let input = running.task.add_input(partition.topic.clone(), partition.partition, source);
             running.task.set_time(input, super::offset_metadata::time_in(&partition.metadata));
-            running.task.graph().resume(&super::offset_metadata::window_times_in(&partition.metadata))?;
+            let times = super::offset_metadata::window_times_in(&partition.metadata);
+            running.task.graph().resume(&times)?;
+            running.task.resume_read(input, ReadState::of(&times));
+            if partition.metadata.is_empty() && topology.is_cdc_table(&partition.topic) {
+                running.task.start_table(input)?;
+            }
+
             self.routes.insert((partition.topic.clone(), partition.partition), (id, input));
             // Records that upstream tasks wrote for this one must not be skipped.
             let is_internal = topology.nodes[source].body.reads_any(&topology.repartition_topics);
@@ -456,10 +474,27 @@ impl StreamThread {
 
     /// Sends what a task has written.
     pub(super) async fn send(&mut self, id: TaskId) -> Result<(), StreamsError> {
+        let Some(running) = self.tasks.get(&id) else { return Ok(()) };
+        if running.task.graph().reads.needs_results_first.take() && !self.shared.config.exactly_once {
+            self.append(id, |target| !matches!(target, Target::Changelog(_))).await?;
+            self.producer.finish().await?;
+            self.append(id, |target| matches!(target, Target::Changelog(_))).await?;
+        } else {
+            self.append(id, |_| true).await?;
+        }
+
+        if let Some(running) = self.tasks.get_mut(&id) {
+            running.task.outputs().clear();
+        }
+        Ok(self.producer.submit_idle()?)
+    }
+
+    /// Hands some of a task's records to the producer.
+    async fn append(&mut self, id: TaskId, is_due: impl Fn(&Target) -> bool) -> Result<(), StreamsError> {
         let Self { producer, tasks, sinks, changelogs, .. } = self;
         let Some(running) = tasks.get_mut(&id) else { return Ok(()) };
         let outputs = running.task.outputs();
-        for output in outputs.records() {
+        for output in outputs.records().iter().filter(|output| is_due(&output.target)) {
             let (topic, partition) = match &output.target {
                 Target::Sink(node) => (sinks.get(*node).and_then(Option::as_ref), output.partition),
                 Target::Topic(topic) => (Some(topic), output.partition),
@@ -482,7 +517,6 @@ impl StreamThread {
                 batch => batch?,
             };
         }
-        outputs.clear();
-        Ok(producer.submit_idle()?)
+        Ok(())
     }
 }

@@ -8,10 +8,9 @@ use super::{
 use crate::topology::{Body, StoreId, Topics, Topology};
 use levada_client::{Admin, ClientError};
 use levada_env::Instant;
+pub(super) use levada_streams_protocol::METADATA_TOPIC;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// The topic of an application's metadata, without the application id. With this suffix, every reset tool deletes it.
-pub(super) const METADATA_TOPIC: &str = "__metadata-changelog";
 /// How often a missing input topic is looked up.
 const WAIT_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -50,6 +50,7 @@ async fn check(shared: &InstanceState, patterns: &[Regex]) -> Result<(), ClientE
     report(shared, unread.collect());
 
     shared.completeness.refresh().await?;
+    Box::pin(shared.completeness.publish_global()).await?;
     Box::pin(shared.completeness.check_restored(&shared.admin)).await
 }
 

@@ -7,10 +7,8 @@ use super::{
 };
 use crate::topology::{Conflict, StatefulSteps, Topology};
 use levada_client::{Admin, Cluster};
+use levada_streams_protocol::TOPOLOGY_KEY;
 use serde_json::json;
-
-/// The key of the [`StatefulSteps`] in the application's metadata.
-const KEY: &str = "topology";
 
 /// Rejects a topology that would give wrong results. Returns what to store once nothing else can prevent the start.
 pub(super) async fn check(
@@ -22,7 +20,7 @@ pub(super) async fn check(
 ) -> Result<Option<Update>, StreamsError> {
     // An instance stores its description before it writes. So in this order, the results of one that starts at the same
     // time are not taken for those of an earlier state.
-    let known: StatefulSteps = metadata.get(KEY).unwrap_or_default();
+    let known: StatefulSteps = metadata.get(TOPOLOGY_KEY).unwrap_or_default();
     let mut used_outputs = Vec::new();
     for topic in topology.change_topics.keys().filter(|topic| !known.has_output(topic)) {
         if Box::pin(may_have_rows(cluster, admin, topic)).await? {
@@ -36,7 +34,7 @@ pub(super) async fn check(
     }
 
     // An application without a description has read nothing, or is from an earlier release. It adopts its topology.
-    let stored: StatefulSteps = metadata.get(KEY).unwrap_or_default();
+    let stored: StatefulSteps = metadata.get(TOPOLOGY_KEY).unwrap_or_default();
     let steps = StatefulSteps::of(topology);
     let mut conflicts = steps.conflicts(&stored);
     let foreign_outputs = used_outputs.iter().filter(|topic| !stored.has_output(topic));
@@ -52,7 +50,7 @@ pub(super) async fn check(
     }
 
     let next = steps.succeeding(stored.clone());
-    Ok((next != stored).then(|| (KEY.to_owned(), Some(json!(next)))))
+    Ok((next != stored).then(|| (TOPOLOGY_KEY.to_owned(), Some(json!(next)))))
 }
 
 fn rejection(config: &StreamsConfig, conflicts: &[Conflict], fingerprint: &str) -> ConfigError {

@@ -11,6 +11,7 @@ mod clock;
 mod disk;
 mod key_value;
 mod memory;
+pub(crate) mod read_notes;
 mod rows;
 mod segments;
 mod session;

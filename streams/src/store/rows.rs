@@ -3,7 +3,7 @@
 use super::{ByteStore, Order, StoreError, Value};
 use crate::{ids::StoreId, outputs::Outputs};
 
-/// An upper bound for all keys: none starts with this many `0xff` bytes.
+/// An upper bound for all keys: only those of [`super::read_notes`] start with this many `0xff` bytes.
 pub(super) const KEYS_END: &[u8] = &[0xff; 64];
 
 /// Called with the key and value of each row, until it returns false.

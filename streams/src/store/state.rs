@@ -120,6 +120,7 @@ impl StateStore {
     pub(crate) fn restore(&mut self, key: &[u8], value: Option<&[u8]>, timestamp: i64) -> Result<(), StoreError> {
         match &mut self.kind {
             Kind::KeyValue(store) => store.rows.write(key, value, timestamp),
+            Kind::Versioned(store) if key.starts_with(KEYS_END) => store.rows.write(key, value, timestamp),
             Kind::Versioned(store) => store.write(key, value, timestamp).map(drop),
             Kind::Window(store) => store.restore(key, value, timestamp),
             Kind::Session(store) => store.restore(key, value, timestamp),

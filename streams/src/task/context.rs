@@ -2,8 +2,9 @@
 
 use super::{
     Children, PunctuationType, Raw, Row,
-    envelope::{Envelope, truncation_headers},
+    envelope::Envelope,
     graph::{Graph, Origin, StoreSlot},
+    table_reads::{RowKind, TableReads, TableSignal},
     time::NodeTime,
 };
 use crate::{
@@ -45,8 +46,39 @@ impl<'t> Context<'t> {
         self.graph.forward_among(self.node, to, row)
     }
 
-    pub(crate) fn forward_truncation(self, to: Children, timestamp: i64) -> Result<(), ProcessError> {
-        self.graph.forward_truncation(self.node, to, timestamp)
+    pub(crate) fn forward_signal(self, to: Children, signal: TableSignal, timestamp: i64) -> Result<(), ProcessError> {
+        self.graph.forward_signal(self.node, to, signal, timestamp)
+    }
+
+    pub(crate) fn reads(self) -> &'t TableReads {
+        &self.graph.reads
+    }
+
+    /// Whether the task maintains the global tables.
+    pub(crate) fn is_global(self) -> bool {
+        self.graph.is_global
+    }
+
+    /// See [`super::NodeSpec::feeds_windows`].
+    pub(crate) fn feeds_windows(self) -> bool {
+        self.graph.node(self.node).is_ok_and(|node| node.feeds_windows)
+    }
+
+    /// Calls `work` as if the current record had this envelope.
+    pub(crate) fn with_envelope<R>(self, envelope: Envelope, work: impl FnOnce() -> R) -> R {
+        let own = self.graph.envelope.replace(envelope);
+        let result = work();
+        self.graph.envelope.set(own);
+        result
+    }
+
+    /// Has the current record reported as incomplete input, if it stems from such a row of a read.
+    pub(crate) fn note_miscounted(self, is_meant: impl Fn(RowKind) -> bool) {
+        if let Some(tag) = self.envelope().tag
+            && is_meant(tag.kind)
+        {
+            self.reads().miscounted.borrow_mut().insert(tag);
+        }
     }
 
     /// Notes that the current input record is a truncation, so that the table no longer depends on earlier records.
@@ -72,10 +104,10 @@ impl<'t> Context<'t> {
         Ok(())
     }
 
-    /// Writes a truncation to every partition of this sink's repartition topic.
-    pub(crate) fn send_truncation(self, timestamp: i64) -> Result<(), ProcessError> {
+    /// Writes a signal to every partition of this sink's repartition topic.
+    pub(crate) fn send_signal(self, signal: TableSignal, timestamp: i64) -> Result<(), ProcessError> {
         let null = None::<Vec<u8>>;
-        let headers = truncation_headers();
+        let headers = signal.headers();
         (0..self.partitions())
             .try_for_each(|partition| self.send(None, Some(partition), (&null, &null), timestamp, &headers))
     }
@@ -165,6 +197,8 @@ impl<'t> Context<'t> {
     pub(crate) fn count_late(self, timestamp: i64) {
         let Ok(node) = self.graph.node(self.node) else { return };
         node.late.set(node.late.get() + 1);
+        self.note_miscounted(|kind| kind != RowKind::Corrected);
+
         if self.may_warn() {
             tracing::warn!(
                 operator = %node.name, partition = self.partition(), timestamp, total = node.late.get(),
@@ -208,7 +242,7 @@ impl<'t> Context<'t> {
         work: impl FnOnce() -> Result<(), ProcessError>,
     ) -> Result<(), ProcessError> {
         let (skipped, origin) = (self.graph.skipped.take(), self.graph.origin.take());
-        let result = self.isolated(work);
+        let result = self.with_envelope(Envelope { tag: None, ..self.envelope() }, || self.isolated(work));
         self.graph.write_dead_letter(Some(record));
         self.graph.skipped.replace(skipped);
         self.graph.origin.replace(origin);
@@ -325,8 +359,11 @@ impl<'t> Context<'t> {
         let target = target.map_or(Target::Sink(self.node), Target::Topic);
         let mut envelope = Envelope::default();
         if self.graph.is_repartition(self.node) {
-            envelope =
-                Envelope { window_end: window_end(key), time: self.record_time().filter(|time| *time > timestamp) };
+            envelope = Envelope {
+                window_end: window_end(key),
+                time: self.record_time().filter(|time| *time > timestamp),
+                tag: self.envelope().tag,
+            };
         }
         let sent = self.graph.outputs.borrow_mut().send(target, partition, parts, timestamp, &envelope.wrap(headers));
         sent.map_err(|cause| self.serialize_error(cause))

@@ -3,8 +3,9 @@
 
 use super::{
     Children, Context, ErrorPolicy, Operator, Raw, Row, Source,
-    envelope::{Envelope, is_truncation},
-    spec::{Body, SinkTopic, TaskSpec},
+    envelope::Envelope,
+    spec::{Body, EventUse, SinkTopic, TaskSpec},
+    table_reads::{RowKind, TableReads, TableSignal},
     time::{ClockId, NodeTime},
     timers::Timers,
 };
@@ -34,6 +35,8 @@ pub(super) struct Node {
     pub work: Work,
     /// Whether it is the source or sink of a repartition topic.
     is_repartition: bool,
+    is_windowed: bool,
+    pub feeds_windows: bool,
     /// For a source whose keys must hash to their partition: the partitions of its topic.
     pub checked_partitions: Option<i32>,
     /// The partition count of the topic of a source or of a repartition sink.
@@ -106,6 +109,7 @@ pub(crate) struct Graph {
     pub(super) truncations: RefCell<BTreeMap<Arc<str>, i64>>,
     /// The changes of the inputs' columns, until the task's owner takes them.
     pub(super) columns: RefCell<Vec<(Origin, Columns)>>,
+    pub(crate) reads: TableReads,
     /// The nodes to call before a store is written.
     pub(super) watchers: RefCell<Vec<(StoreId, NodeId)>>,
     /// Buffers for serialized keys and values.
@@ -136,6 +140,8 @@ impl Graph {
                 children,
                 work,
                 is_repartition,
+                is_windowed: spec.event_use == EventUse::Windowed,
+                feeds_windows: spec.feeds_windows,
                 checked_partitions: None,
                 partitions: 1,
                 processed: Cell::new(0),
@@ -164,6 +170,7 @@ impl Graph {
             is_unfinished: Cell::new(false),
             truncations: RefCell::default(),
             columns: RefCell::default(),
+            reads: TableReads::default(),
             watchers: RefCell::default(),
             buffers: RefCell::default(),
         }
@@ -251,8 +258,12 @@ impl Graph {
         let node = self.node(id)?;
         node.processed.set(node.processed.get() + 1);
 
-        if raw.value.is_none() && raw.key.is_none() && node.is_repartition && is_truncation(raw.headers) {
-            return self.forward_truncation(id, Children::All, raw.timestamp);
+        if raw.value.is_none()
+            && raw.key.is_none()
+            && node.is_repartition
+            && let Some(signal) = TableSignal::of(raw.headers)
+        {
+            return self.forward_signal(id, Children::All, signal, raw.timestamp);
         }
         self.source(id)?.read(Context::new(self, id), raw, Children::All)
     }
@@ -263,9 +274,15 @@ impl Graph {
         children.filter(|child| to.contains(**child)).try_for_each(|child| self.run(*child, row))
     }
 
-    /// Calls [`Operator::truncate`] of some children of a node.
+    /// Calls [`Operator::signal`] of some children of a node.
     #[cold]
-    pub(super) fn forward_truncation(&self, from: NodeId, to: Children, timestamp: i64) -> Result<(), ProcessError> {
+    pub(super) fn forward_signal(
+        &self,
+        from: NodeId,
+        to: Children,
+        signal: TableSignal,
+        timestamp: i64,
+    ) -> Result<(), ProcessError> {
         for &id in self.node(from)?.children.iter().filter(|child| to.contains(**child)) {
             let node = self.node(id)?;
             let Work::Operator(operator) = &node.work else { continue };
@@ -273,7 +290,7 @@ impl Graph {
             if let Some(time) = &node.time {
                 time.see(timestamp);
             }
-            self.guarded(&node.name, || operator.borrow_mut().truncate(Context::new(self, id), timestamp))?;
+            self.guarded(&node.name, || operator.borrow_mut().signal(Context::new(self, id), signal, timestamp))?;
         }
         Ok(())
     }
@@ -301,6 +318,9 @@ impl Graph {
         node.processed.set(node.processed.get() + 1);
         if let Some(time) = &node.time {
             time.see(row.timestamp);
+        }
+        if node.is_windowed {
+            Context::new(self, id).note_miscounted(|kind| kind == RowKind::Corrected);
         }
         // A node can't be reached from itself, so that it is never borrowed twice.
         self.guarded(&node.name, || operator.borrow_mut().process(Context::new(self, id), row))

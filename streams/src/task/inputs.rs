@@ -1,6 +1,6 @@
 //! A task's input queues, one for each partition, and the choice of the next record.
 
-use super::{envelope::Envelope, errors::Panic, graph::Origin};
+use super::{ReadState, envelope::Envelope, errors::Panic, graph::Origin};
 use crate::{headers::Headers, ids::NodeId};
 use bytes::Bytes;
 use std::{collections::VecDeque, sync::Arc};
@@ -32,11 +32,21 @@ pub(crate) struct Input {
     pub processed_time: i64,
     /// The offset after the last processed record.
     pub position: Option<i64>,
+    pub read: ReadState,
 }
 
 impl Input {
     pub(crate) fn new(topic: Arc<str>, partition: i32, source: NodeId) -> Self {
-        Self { topic, partition, source, time: -1, processed_time: -1, queue: VecDeque::new(), position: None }
+        Self {
+            topic,
+            partition,
+            source,
+            time: -1,
+            processed_time: -1,
+            queue: VecDeque::new(),
+            position: None,
+            read: ReadState::default(),
+        }
     }
 
     pub(crate) fn origin(&self, offset: i64) -> Origin {

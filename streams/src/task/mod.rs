@@ -14,12 +14,14 @@ mod run;
 mod shared_source;
 mod spec;
 mod stores;
+mod table_reads;
 #[cfg(test)]
 mod tests;
 mod time;
 mod timers;
 
 pub(crate) use context::Context;
+pub(crate) use envelope::Envelope;
 pub use errors::OnError;
 pub(crate) use errors::{ErrorHandler, ErrorPolicy, catch_panic, panic_text};
 pub(crate) use graph::{Origin, StoreSlot, WindowTimes, expiry_name};
@@ -30,7 +32,8 @@ pub(crate) use operator::{Children, Operator, Raw, Source};
 pub(crate) use row::Row;
 pub(crate) use run::Task;
 pub(crate) use shared_source::shared_source;
-pub(crate) use spec::{Body, Make, NodeSpec, SinkTopic, TaskSpec, Topics};
+pub(crate) use spec::{Body, EventUse, Make, NodeSpec, SinkTopic, TaskSpec, Topics};
 pub(crate) use stores::{Sessions, Table, Versions, Windows};
+pub(crate) use table_reads::{ReadState, RowKind, RowTag, TableSignal};
 pub(crate) use time::{ClockId, NodeTiming, Timing, watermark_name, written_name};
 pub use timers::PunctuationType;

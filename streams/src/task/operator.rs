@@ -1,6 +1,6 @@
 //! The traits that the nodes of a task implement.
 
-use super::{Context, Row};
+use super::{Context, Row, TableSignal};
 use crate::{
     error::ProcessError,
     headers::Headers,
@@ -17,9 +17,9 @@ pub(crate) trait Operator: Send {
     /// Processes a record, and forwards all results before it returns.
     fn process(&mut self, ctx: Context<'_>, row: Row<'_>) -> Result<(), ProcessError>;
 
-    /// Passes a truncation on its way from the source of a CDC table to the table, which turns it into deletions.
-    fn truncate(&mut self, ctx: Context<'_>, timestamp: i64) -> Result<(), ProcessError> {
-        ctx.forward_truncation(Children::All, timestamp)
+    /// Passes a signal on its way from the source of a CDC table to the table.
+    fn signal(&mut self, ctx: Context<'_>, signal: TableSignal, timestamp: i64) -> Result<(), ProcessError> {
+        ctx.forward_signal(Children::All, signal, timestamp)
     }
 
     /// A store that this node [watches](Context::watch) is about to write the row's key, which is `key` in bytes.
@@ -66,6 +66,14 @@ pub(crate) trait Source: Send {
     fn timestamp(&self, raw: Raw<'_>, partition_time: i64) -> i64;
     /// Deserializes a record and forwards it.
     fn read(&self, ctx: Context<'_>, raw: Raw<'_>, to: Children) -> Result<(), ProcessError>;
+    /// Forwards a signal that no record has caused to the topic's table.
+    fn signal(
+        &self,
+        ctx: Context<'_>,
+        signal: TableSignal,
+        partition_time: i64,
+        to: Children,
+    ) -> Result<(), ProcessError>;
 }
 
 /// A selection among the children of a node.

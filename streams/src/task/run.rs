@@ -1,7 +1,7 @@
 //! The steps of a task: take a record, process it, punctuate, flush.
 
 use super::{
-    ClockId, ErrorPolicy, PunctuationType, Raw, Timing, catch_panic,
+    Children, ClockId, Context, ErrorPolicy, PunctuationType, Raw, ReadState, TableSignal, Timing, catch_panic,
     envelope::Envelope,
     graph::{Graph, Origin, StoreSlot},
     inputs::{self, Input, Waiting},
@@ -110,6 +110,33 @@ impl Task {
         self.graph.stream_time.set(self.graph.stream_time.get().max(time));
     }
 
+    /// Continues with the state that was committed for a partition.
+    pub(crate) fn resume_read(&mut self, input: usize, state: ReadState) {
+        if let Some(input) = self.inputs.get_mut(input) {
+            input.read = state;
+        }
+    }
+
+    /// Notifies the CDC table of a partition that the application has read nothing of it yet.
+    pub(crate) fn start_table(&mut self, input: usize) -> Result<(), ProcessError> {
+        self.signal(input, TableSignal::Start)
+    }
+
+    /// Notifies the CDC table of a partition that the source's read has ended.
+    pub(crate) fn end_read(&mut self, input: usize) -> Result<(), ProcessError> {
+        self.signal(input, TableSignal::EndRead)
+    }
+
+    fn signal(&mut self, input: usize, signal: fn(i32) -> TableSignal) -> Result<(), ProcessError> {
+        let Some(input) = self.inputs.get_mut(input) else { return Ok(()) };
+        let ctx = Context::new(&self.graph, input.source);
+
+        self.graph.reads.input.set(input.read);
+        self.graph.source(input.source)?.signal(ctx, signal(input.partition), input.processed_time, Children::All)?;
+        input.read = self.graph.reads.input.get();
+        Ok(())
+    }
+
     /// Moves each partition's position to its next record; `fetched` returns the consumer's position. Commits then skip
     /// transaction markers and aborted records, which would otherwise count as lag forever.
     pub(crate) fn advance_inputs(&mut self, fetched: impl Fn(&Input) -> Option<i64>) {
@@ -126,7 +153,7 @@ impl Task {
         let envelope = if is_repartition {
             Envelope::take(&mut record.headers)
         } else {
-            Envelope { time: Some(partition.time), window_end: None }
+            Envelope { time: Some(partition.time), ..Envelope::default() }
         };
         let headers = Headers::from(record.headers);
         let raw = Raw {
@@ -156,6 +183,7 @@ impl Task {
         self.graph.origin.replace(Some(input.origin(record.offset)));
         self.graph.is_unfinished.set(false);
         self.graph.envelope.set(record.envelope);
+        self.graph.reads.input.set(input.read);
         let raw = Raw {
             key: record.key.as_deref(),
             value: record.value.as_deref(),
@@ -175,6 +203,7 @@ impl Task {
         }
         self.graph.write_dead_letter(Some(raw));
         self.graph.envelope.take();
+        input.read = self.graph.reads.input.get();
         self.graph.origin.replace(None);
 
         if self.graph.is_unfinished.get() {

@@ -1,6 +1,6 @@
 //! The source of a topic that is read both as a table and as a stream, each with its own types.
 
-use super::{Children, Context, Make, Raw, Source};
+use super::{Children, Context, Make, Raw, Source, TableSignal};
 use crate::{error::ProcessError, ids::NodeId};
 use std::sync::Arc;
 
@@ -20,6 +20,10 @@ impl Source for SharedSource {
         // A record that one reader skips must still reach the other.
         ctx.isolated(|| self.table.read(ctx, raw, Children::Only(self.table_child)))?;
         self.stream.read(ctx, raw, Children::Except(self.table_child))
+    }
+
+    fn signal(&self, ctx: Context<'_>, signal: TableSignal, time: i64, _: Children) -> Result<(), ProcessError> {
+        self.table.signal(ctx, signal, time, Children::Only(self.table_child))
     }
 }
 

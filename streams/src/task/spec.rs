@@ -1,7 +1,10 @@
 //! The descriptions of nodes, from which each task creates its own operators.
 
 use super::{Operator, Source};
-use crate::ids::{NodeId, StoreId};
+use crate::{
+    ids::{NodeId, StoreId},
+    store::StoreKind,
+};
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 /// Creates an operator instance for one task.
@@ -38,6 +41,27 @@ impl Body {
     }
 }
 
+/// What a second record for the same row of a table does to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EventUse {
+    /// It replaces the first one, or is only forwarded.
+    Idempotent,
+    /// A window or a pattern counts it again.
+    Windowed,
+    /// It repeats an effect of this kind of operator, which the library can't assess.
+    Effect(&'static str),
+}
+
+impl EventUse {
+    /// That of an aggregate of a stream in such a store.
+    pub(crate) fn of_aggregate(kind: StoreKind) -> Self {
+        match kind {
+            StoreKind::Window { .. } | StoreKind::Session { .. } => Self::Windowed,
+            _ => Self::Effect("an aggregate of a stream without windows"),
+        }
+    }
+}
+
 /// A node and its edges in the graph.
 #[derive(Clone)]
 pub(crate) struct NodeSpec {
@@ -48,6 +72,9 @@ pub(crate) struct NodeSpec {
     pub stores: Vec<StoreId>,
     /// Where the operator writes records that are too late for it.
     pub late_topic: Option<Arc<str>>,
+    pub event_use: EventUse,
+    /// Whether its records reach a node with [`EventUse::Windowed`], in any task.
+    pub feeds_windows: bool,
 }
 
 impl fmt::Debug for NodeSpec {

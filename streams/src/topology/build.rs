@@ -1,12 +1,18 @@
 //! Builds a topology node by node, for the DSL's handles. The first error is kept until `build`.
 
 use super::{
-    Body, Make, NodeId, NodeSpec, SinkTopic, StoreId, StoreKind, StoreSpec, Timed, Topics, Topology, groups,
+    Body, Make, NodeId, NodeSpec, SinkTopic, StoreId, StoreKind, StoreSpec, Timed, Topics, Topology,
+    effects::mark_feeders_of_windows,
+    groups,
     names::{self, Numbers},
     readers::Readers,
     steps::writer_of,
 };
-use crate::{error::TopologyError, format::Truncation, task::Source};
+use crate::{
+    error::TopologyError,
+    format::ChangeTable,
+    task::{EventUse, Source},
+};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::{
@@ -39,7 +45,7 @@ pub(crate) struct GraphBuilder {
     /// Sources of the repartition topics through which `table` reads a connector's keys.
     pub repartitioned_tables: HashSet<NodeId>,
     /// See [`Topology::change_topics`].
-    pub change_topics: BTreeMap<Arc<str>, Truncation>,
+    pub change_topics: BTreeMap<Arc<str>, ChangeTable>,
     /// See [`Topology::operations`].
     pub operations: BTreeMap<NodeId, String>,
     /// See [`Topology::cogroups`].
@@ -102,6 +108,8 @@ impl GraphBuilder {
             children: Vec::new(),
             stores: Vec::new(),
             late_topic: None,
+            event_use: EventUse::Idempotent,
+            feeds_windows: false,
         });
         id
     }
@@ -185,6 +193,10 @@ impl GraphBuilder {
         below.contains(&node)
     }
 
+    pub(crate) fn set_event_use(&mut self, node: NodeId, event_use: EventUse) {
+        self.nodes[node].event_use = event_use;
+    }
+
     pub(crate) fn add_timed(&mut self, timed: Timed) {
         self.timed.push(timed);
     }
@@ -238,6 +250,8 @@ impl GraphBuilder {
         for node in &mut nodes {
             node.stores.retain(|store| self.stores[*store].active);
         }
+
+        mark_feeders_of_windows(&mut nodes);
 
         let mut tables = BTreeMap::new();
         for (topic, node) in &self.read {

@@ -5,6 +5,7 @@
 
 mod build;
 mod describe;
+mod effects;
 mod groups;
 mod mermaid;
 mod names;
@@ -12,6 +13,7 @@ mod readers;
 mod steps;
 
 pub(crate) use build::GraphBuilder;
+pub(crate) use effects::declared_inputs;
 pub(crate) use readers::{StreamReader, TableInput, TableReader};
 pub(crate) use steps::{Conflict, StatefulSteps};
 // The parts of a topology, for the code that builds one.
@@ -21,7 +23,7 @@ pub(crate) use crate::{
     task::{Body, Make, NodeSpec, SinkTopic, Topics},
 };
 
-use crate::{format::Truncation, task::TaskSpec};
+use crate::{format::ChangeTable, task::TaskSpec};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Operators and stores that depend on stream time, and share it.
@@ -64,7 +66,7 @@ pub struct Topology {
     /// The input topics that are read as tables.
     pub(crate) tables: BTreeMap<Arc<str>, TableInput>,
     /// The output topics that get a table as change events.
-    pub(crate) change_topics: BTreeMap<Arc<str>, Truncation>,
+    pub(crate) change_topics: BTreeMap<Arc<str>, ChangeTable>,
     /// What some nodes compute, where a change would invalidate the state downstream. These texts are stored, so a
     /// new wording rejects existing applications.
     pub(crate) operations: BTreeMap<NodeId, String>,
@@ -78,6 +80,11 @@ impl Topology {
         let is_global =
             self.sub_topologies.iter().any(|group| group.global && group.nodes.iter().any(|id| nodes.contains(id)));
         TaskSpec { all_nodes: &self.nodes, nodes, repartition_topics: &self.repartition_topics, is_global }
+    }
+
+    /// Whether a table reads this topic's change events.
+    pub(crate) fn is_cdc_table(&self, topic: &str) -> bool {
+        self.tables.get(topic) == Some(&TableInput::ChangeEvents)
     }
 
     /// Names of stores and repartition topics that were numbered by the builder. Such a name changes when an operator is added

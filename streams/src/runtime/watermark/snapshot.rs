@@ -1,7 +1,7 @@
 //! The commits of the upstream tasks at one moment, and the pure derivation of each task's progress from them.
 
 use super::plan::{WatermarkPlan, Writer};
-use crate::task::{WindowTimes, watermark_name, written_name};
+use crate::task::{ReadState, WindowTimes, watermark_name, written_name};
 use levada_env::Instant;
 use std::{collections::HashMap, sync::Arc};
 
@@ -56,6 +56,10 @@ impl Snapshot {
                     is_drained = false;
                     continue;
                 };
+                if ReadState::of(&commit.times).is_held {
+                    return Upstream { time: -1, is_drained: false, limit: -1 };
+                }
+
                 is_drained &= ends.get(&key).is_some_and(|end| commit.offset >= *end);
                 if !topic.is_repartition {
                     input_time = input_time.max(commit.time);
