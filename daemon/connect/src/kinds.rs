@@ -4,6 +4,19 @@ levada_connector_api::declare_kinds! {
     title = "The worker";
     includes = [levada_table_sync::kinds::TABLE, levada_converters::kinds::TABLE];
 
+    /// A stream application has missed rows or columns of a topic, or could not count them once and in order, so its
+    /// results can be wrong. The worker has missing rows sent again if all consumers allow it. Otherwise follow the
+    /// report.
+    pub(crate) APPLICATION_INCOMPLETE = "application_incomplete", WrongData, AtDismissal;
+
+    /// A stream application is minutes behind its input, or has waited that long for its source to finish reading a
+    /// table. Its results are late. Check the source's health and the application's log.
+    pub(crate) APPLICATION_LATE = "application_late", None, WithCondition, notable;
+
+    /// A stream application has no running instance while records wait for it, so its results are out of date. Start
+    /// it, or delete its consumer group if it is no longer needed.
+    pub(crate) APPLICATION_STOPPED = "application_stopped", MissingData, WithCondition;
+
     /// The sink's converter fails on the source's records, or reads other values than were written. A failure is a
     /// cause for a file sink with `preset=changes`. Give the sink the converter keys that the report names.
     pub(crate) CONVERTER_MISMATCH = "converter_mismatch", WrongData, WithCondition;
@@ -37,6 +50,10 @@ levada_connector_api::declare_kinds! {
     /// still missing from its history, and nothing can restore them. Dismiss the finding once the readers of that
     /// history know.
     pub(crate) LOST_HISTORY = "lost_history", MissingData, AtDismissal;
+
+    /// The sink was added after retention had deleted results of a stream application, so its target lacks the rows
+    /// that have not changed since. Reset the application, which then writes all rows again.
+    pub(crate) MISSING_RESULTS = "missing_results", MissingData, AtDismissal;
 
     /// An unknown key resembles one that masks or excludes data, so that data is not hidden. This is a cause. Rename
     /// the key with the command in the report. Records that were already written keep their values.

@@ -2,6 +2,7 @@
 //!
 //! This crate does not depend on the broker. All access to the log goes through [`levada_bus`].
 
+pub mod applications;
 pub mod catalogue;
 mod cause;
 pub mod config_provider;

@@ -15,8 +15,10 @@ use levada_table_sync::{
 /// A sink that writes each change of a table.
 #[derive(Clone, Debug, Default)]
 pub struct ChangeLog {
-    /// The connector.
+    /// The connector that shows its reports. For an application, that is the source.
     pub name: String,
+    /// Set if it stands for the table of this stream application.
+    pub application: Option<String>,
     /// Whether it certainly receives the table's rows, wherever the source's transforms route them.
     pub is_direct: bool,
     /// Whether it receives a truncation and all rows after a gap in the source's stream.
@@ -58,6 +60,16 @@ pub enum ManualReason {
     /// An application reads the topic.
     #[error("consumer group {0} would receive the rows too")]
     ConsumerGroup(String),
+    /// A stream application does not allow it.
+    #[error(
+        "application {name} would receive the rows, and {reason}; if that does no harm, start it with resync.automatic=true"
+    )]
+    Application {
+        /// Its id.
+        name: String,
+        /// The reason that it has declared.
+        reason: String,
+    },
     /// An application may read the topic.
     #[error("the consumer groups of its topic could not be listed")]
     UnknownConsumers,
@@ -207,7 +219,9 @@ impl TableFacts {
         for log in &self.logs {
             // The report of the change ends once the current rows are right, so the loss needs one of its own.
             let losses = self.losses(self.corrected_in(log)).chain(self.unpublished_loss());
-            lost_history.extend(losses.map(|loss| (log.name.clone(), loss)));
+            if log.application.is_none() {
+                lost_history.extend(losses.map(|loss| (log.name.clone(), loss)));
+            }
 
             let mut add = |found: Diagnostic| log_reports.push((log.name.clone(), found.with_table(table)));
             if log.is_refilling || (report.is_automatic && self.needs_rows(log)) {
@@ -216,7 +230,8 @@ impl TableFacts {
                 } else {
                     "is incomplete until its rows are written again"
                 };
-                let text = format!("table {table} {state}, which needs no command");
+                let place = log.application.as_ref().map(|name| format!(" in application {name}")).unwrap_or_default();
+                let text = format!("table {table}{place} {state}, which needs no command");
                 add(Diagnostic::degraded(text).with_kind(ChangeLog::TABLE_INCOMPLETE).with_topic(&self.record.topic));
             }
             if let Err(reason) = &plan
@@ -234,7 +249,13 @@ impl TableFacts {
             let is_corrected = self.unsent().all(|change| change.revision <= self.corrected_in(log));
 
             // As for a copy that cannot be compared, a likely change counts (invariant 11).
-            if log.is_direct && self.missing_from(log).any(|change| !change.is_suspicion()) {
+            let is_outdated = log.is_direct && self.missing_from(log).any(|change| !change.is_suspicion());
+            if let Some(application) = &log.application {
+                report.outdates_application |= is_outdated;
+                report
+                    .remarks
+                    .extend((!is_corrected).then(|| format!("application {application} has its earlier rows")));
+            } else if is_outdated {
                 report.outdated_sinks.push(log.name.clone());
             } else if !is_corrected {
                 report.remarks.push(format!("the data of sink {} may be out of date", log.name));

@@ -1,6 +1,7 @@
 //! Decides which sinks read a table, and what keeps its rows from correcting them.
 
 use crate::{
+    application,
     assessment::{KeyedSink, Obstacle, TableFacts},
     change_log::{ChangeLog, ManualReason},
     pipeline::{Halt, Pipeline, Role, Sink},
@@ -62,7 +63,7 @@ fn obstacles(sink: &Sink) -> BTreeMap<&str, Obstacle> {
 
 /// Notes which groups belong to sinks that allow repairs, and drops the refills of deleted sinks.
 fn current_repairs(pipeline: &Pipeline) -> Option<LogRepairs> {
-    let has_logs = pipeline.sinks.iter().any(Sink::is_change_log);
+    let has_logs = pipeline.sinks.iter().any(Sink::is_change_log) || !pipeline.applications.is_empty();
     if pipeline.is_mirror() || (!has_logs && pipeline.repairs.is_none()) {
         return None;
     }
@@ -71,7 +72,7 @@ fn current_repairs(pipeline: &Pipeline) -> Option<LogRepairs> {
         let skipped = pipeline.sinks.iter().flat_map(|sink| sink.gaps.skipped_ids.iter().cloned());
         LogRepairs { earlier_gaps: skipped.take(MAX_REFILLED_TABLES).collect(), ..LogRepairs::default() }
     });
-    repairs.refills.retain(|refill| pipeline.sink(&refill.sink).is_some());
+    repairs.refills.retain(|refill| pipeline.sink(&refill.sink).is_some() || application::awaits(pipeline, refill));
 
     if repairs.groups.len() > MAX_GROUPS {
         repairs.groups.clear();
@@ -151,6 +152,9 @@ impl<'a> Consumers<'a> {
                 Role::Other | Role::Unknown => {}
             }
         }
+
+        let has_sink = !facts.logs.is_empty() || !facts.sinks.is_empty();
+        facts.logs.extend(application::logs(self, record, has_sink));
         facts
     }
 
@@ -178,6 +182,7 @@ impl<'a> Consumers<'a> {
 
         ChangeLog {
             name: sink.name().to_owned(),
+            application: None,
             is_direct: self.pipeline.topics(record).iter().all(|topic| sink.subscription.contains(topic)),
             is_reloaded_after_gap: rows.snapshots_after_gap && rows.truncates_before_snapshot,
             is_writing: sink.connector.is_working && !obstacles.contains_key(record.topic.as_str()),
@@ -211,11 +216,18 @@ impl<'a> Consumers<'a> {
     }
 
     fn other_reader(&self, record: &TableRecord) -> Option<ManualReason> {
+        if let Some(reason) = application::objection(self.pipeline, record) {
+            return Some(reason);
+        }
+
         match &self.readers {
             ReaderListing::NotRequested => None,
             ReaderListing::Failed => Some(ManualReason::UnknownConsumers),
             ReaderListing::Found(readers) => {
-                let is_known = |group: &&String| self.repairs.iter().any(|repairs| repairs.groups.contains(*group));
+                let is_known = |group: &&String| {
+                    self.repairs.iter().any(|repairs| repairs.groups.contains(*group))
+                        || self.pipeline.applications.iter().any(|application| application.name == **group)
+                };
                 let topics = self.pipeline.topics(record);
 
                 let other =

@@ -17,6 +17,7 @@
 //! reviews and refills are stored, any worker can continue after a crash. `tests/simulation` crashes after each command.
 
 mod absence;
+mod application;
 mod assessment;
 mod change_log;
 mod closing;
@@ -58,7 +59,7 @@ pub use consumers::Readers;
 pub use freshness::{CopyCondition, CopyFreshness, CopySample, Freshness, Sample, SinkPosition, Stage};
 pub use machine::Reconciler;
 pub use pipeline::{
-    Connector, Halt, PartitionPosition, Pipeline, Positions, Role, Sink, SinkGaps, Source, Subscription,
+    Application, Connector, Halt, PartitionPosition, Pipeline, Positions, Role, Sink, SinkGaps, Source, Subscription,
 };
 pub use plan::{ResyncRequest, ResyncSink, ResyncTable, RunPhase, RunReport};
 pub use query::{FileFormat, FolderFormat, LogFolder, LogQuery, Query};

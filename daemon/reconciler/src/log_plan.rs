@@ -152,6 +152,11 @@ impl<'a> OutdatedLog<'a> {
     fn why_truncated(&self, repair: LogRepair) -> Option<String> {
         let ChangeLog { name, review, .. } = self.log;
 
+        if let Some(application) = &self.log.application
+            && (self.log.has_gap || repair == LogRepair::Compare)
+        {
+            return Some(format!("application {application} keeps its rows"));
+        }
         if self.has_skipped() {
             return Some(format!("sink {name} has skipped records"));
         }

@@ -18,6 +18,8 @@ pub struct Pipeline {
     pub records: Vec<TableRecord>,
     /// All sinks, whatever they read.
     pub sinks: Vec<Sink>,
+    /// The stream applications that have declared their inputs. Any other is a consumer group that has not agreed.
+    pub applications: Vec<Application>,
     /// The stored state of its change logs' repairs. It has to be read before the sinks' gaps: a refill ends after its
     /// gaps, so that order never shows a repaired gap as open.
     pub repairs: Option<LogRepairs>,
@@ -129,6 +131,19 @@ pub struct Sink {
     pub dismissals: Vec<String>,
     /// `None` until its group has been listed.
     pub positions: Option<Positions>,
+}
+
+/// A stream application.
+#[derive(Clone, Debug, Default)]
+pub struct Application {
+    /// Its id, which is also its consumer group.
+    pub name: String,
+    /// The topics whose rows it keeps as tables.
+    pub tables: BTreeSet<String>,
+    /// The topics whose repair it does not allow, and why.
+    pub objections: BTreeMap<String, String>,
+    /// The id and the topic of each gap in its tables, unless a user has dismissed it.
+    pub gaps: BTreeMap<String, String>,
 }
 
 /// How a sink stores a table.

@@ -155,7 +155,8 @@ impl Plan {
         }
 
         let unrepairable = consumers.unrepairable_logs(record);
-        let mut reloaded_sinks: Vec<_> = facts.logs.into_iter().map(|log| log.name).collect();
+        let mut reloaded_sinks: Vec<_> =
+            facts.logs.into_iter().filter(|log| log.application.is_none()).map(|log| log.name).collect();
         reloaded_sinks.retain(|log| !facts.is_mirror && unrepairable.iter().all(|(sink, _)| sink != log));
 
         // Beside a keyed copy, the limit is that copy's, and its report has printed it.

@@ -2,6 +2,7 @@
 //! target (invariant 17).
 
 use crate::{
+    application,
     command::ReceiptRead,
     new_target,
     refill::{MAX_REFILLED_TABLES, Refill, RefillStage, RefilledTable},
@@ -53,6 +54,10 @@ pub(crate) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], tru
 
         let sink = sink.name().to_owned();
         refills.push(Refill { run: run.to_owned(), sink, tables, gaps, findings, stage: RefillStage::Reading });
+    }
+
+    if truncates {
+        refills.extend(application::refills(consumers, run, records));
     }
 
     while refills.iter().map(|refill| refill.tables.len()).sum::<usize>() > MAX_REFILLED_TABLES {

@@ -32,6 +32,9 @@ pub struct ChangedTable {
     pub needs_confirmation: bool,
     /// The limit of deletes that its resynchronization needs, if the default is too low for the last comparison's extra rows.
     pub max_deletes: Option<u64>,
+    /// Whether the table of a stream application is out of date.
+    #[serde(skip)]
+    pub outdates_application: bool,
     /// Whether a dismissal would leave a sink DEGRADED, so that none is offered.
     #[serde(skip)]
     pub needs_resync: bool,
@@ -93,7 +96,7 @@ impl ChangedTable {
         let outdated = outdated_sinks.iter().map(|sink| format!("the copy in sink {sink} is out of date"));
         let facts: Vec<_> = causes.iter().cloned().chain(outdated).chain(remarks.iter().cloned()).collect();
         let facts = facts.join("; ");
-        let is_cause = !outdated_sinks.is_empty() || *needs_confirmation;
+        let is_cause = !outdated_sinks.is_empty() || self.outdates_application || *needs_confirmation;
         let about = |kind, state: &str| {
             let text = format!("table {table} {state}: {facts}");
             let report = if is_cause { Diagnostic::degraded(text) } else { Diagnostic::note(text) };

@@ -36,7 +36,7 @@ impl Samples {
             for sink in facts.sinks.iter().filter(|sink| facts.is_mirror && is_mirror(&sink.name)) {
                 add(&sink.name, CopySample::new(&facts, sink, pipeline.topics(record)));
             }
-            for log in facts.logs.iter().filter(|log| !facts.is_mirror && log.is_direct) {
+            for log in facts.logs.iter().filter(|log| !facts.is_mirror && log.is_direct && log.application.is_none()) {
                 add(&log.name, CopySample::of_log(&facts, log, pipeline.topics(record), unread));
             }
         }

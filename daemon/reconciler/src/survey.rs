@@ -43,6 +43,7 @@ impl Survey {
         let logs: Vec<_> = pipeline.sinks.iter().filter(|sink| !pipeline.is_mirror() && sink.is_change_log()).collect();
 
         let mut with_gap: BTreeSet<_> = logs.iter().flat_map(|log| log.gaps.refillable.values()).collect();
+        with_gap.extend(pipeline.applications.iter().flat_map(|application| application.gaps.values()));
         if pipeline.is_mirror() {
             with_gap.extend(pipeline.sinks.iter().flat_map(|sink| sink.gaps.end_offsets.keys()));
         }

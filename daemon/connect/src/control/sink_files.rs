@@ -4,7 +4,7 @@ use crate::{
     config_provider::Resolved,
     guesses::{LOSSY_MASKS, NAMING_KEYS},
     herder::HerderError,
-    monitor::Monitor,
+    monitor::{Monitor, downstream_of},
     pipeline::{Chain, Profile},
     plugin::Factory,
     preset::PresetKind,
@@ -119,7 +119,13 @@ impl Target {
         topics.extend(committed.iter().map(|one| one.partition.topic.to_string()).filter(|it| sink.subscribes(it)));
         topics.extend(monitor.positions(name).map(|known| known.existing_topics(&[])).unwrap_or_default());
 
-        let wanted = source.map(|source| topics_of(monitor, source, &sink, &tables));
+        let wanted = source.map(|source| {
+            let mut own = topics_of(monitor, source, &sink, &tables);
+            for application in downstream_of(monitor, source) {
+                own.extend(application.declaration.outputs.keys().filter(|topic| sink.subscribes(topic)).cloned());
+            }
+            own
+        });
         topics.extend(wanted.iter().flatten().cloned());
 
         let chain = Chain::of(&sink);
@@ -206,6 +212,7 @@ fn with_placeholders(
 
 /// A table whose topic the sink reads.
 struct SourceTable {
+    /// Empty for the results of an application.
     source: String,
     /// Its qualified name.
     name: String,
@@ -244,7 +251,37 @@ async fn source_tables(monitor: &Monitor, sink: &Profile) -> Result<BTreeMap<Str
             tables.insert(topic, SourceTable { source: name.clone(), name: record.table, contents });
         }
     }
+
+    tables.extend(result_tables(monitor, sink));
     Ok(tables)
+}
+
+/// The results of stream applications that a sink reads, by topic.
+fn result_tables(monitor: &Monitor, sink: &Profile) -> Vec<(String, SourceTable)> {
+    let has_same_columns = Chain::of(sink).keeps_records && sink.is_change_log(None);
+
+    let mut tables = Vec::new();
+    for application in monitor.applications.read().iter() {
+        // An earlier release declares no columns.
+        for (topic, output) in application
+            .declaration
+            .outputs
+            .iter()
+            .filter(|(topic, output)| sink.subscribes(topic) && !output.key.is_empty())
+        {
+            let definition = LogQuery::of_results(output.columns.clone(), output.key.clone(), output.first_offset > 0);
+            let contents = match (has_same_columns, sink.declaration.rows.keeps_current_rows) {
+                (true, true) => Contents::LastChanges(definition),
+                (true, false) => Contents::Changes(definition),
+                (false, true) => Contents::Rows(None),
+                (false, false) => Contents::Records,
+            };
+
+            let name = format!("{}.{}", application.name.replace('.', "_"), topic.rsplit('.').next().unwrap_or(topic));
+            tables.push((topic.clone(), SourceTable { source: String::new(), name, contents }));
+        }
+    }
+    tables
 }
 
 /// Whether a column is known to reach the sink under its name in the database.

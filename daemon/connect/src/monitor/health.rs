@@ -1,7 +1,7 @@
 //! Derives a connector's facts, on which decisions rest, and its health, which is only shown (invariant 11).
 
 use super::{
-    adoption,
+    adoption, applications,
     copies::{lagging_copies, outdated_copies},
     facts::{self, remote_tasks},
     health_inputs::HealthInputs,
@@ -76,6 +76,7 @@ impl Monitor {
         let mut health = inputs.into_health();
 
         remedies::complete(self, name, &mut health);
+        applications::report(self, name, &mut health);
         (tasks, health)
     }
 

@@ -6,6 +6,7 @@
 
 mod adoption;
 mod ages;
+mod applications;
 mod copies;
 mod facts;
 mod health;
@@ -30,10 +31,13 @@ mod verifications;
 mod verify_host;
 
 pub(crate) use ages::Ages;
+pub use applications::applications_of;
+pub(crate) use applications::downstream_of;
 pub(crate) use local_paths::{PathScan, scan_local_paths, sees_local_files};
 pub use pipeline_checks::watch_pipelines;
 pub(crate) use positions::SinkPositions;
 pub use profiles::Profiles;
+pub(crate) use remedies::cdc_sources;
 pub(crate) use runs::Runs;
 pub use slot_watch::watch_slots;
 pub use startup::start;

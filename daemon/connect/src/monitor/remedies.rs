@@ -52,7 +52,7 @@ fn name_source(monitor: &Monitor, sink: &str, topic: Option<&str>, remedy: &mut 
 }
 
 /// The CDC sources that have written one of these topics.
-pub(super) fn cdc_sources(monitor: &Monitor, topics: &[String]) -> Vec<String> {
+pub(crate) fn cdc_sources(monitor: &Monitor, topics: &[String]) -> Vec<String> {
     let users = monitor.profiles.topology().users_of(topics);
     users.into_iter().filter(|name| monitor.profiles.cdc_prefix(name).is_some()).collect()
 }

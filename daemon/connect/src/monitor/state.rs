@@ -8,6 +8,7 @@ use super::{
     verdicts,
 };
 use crate::{
+    applications::Application,
     herder::{HerderHandle, View},
     pipeline::Findings,
     validate,
@@ -30,6 +31,8 @@ pub struct Monitor {
     pub(super) findings: Findings,
     pub(super) positions: Arc<Positions>,
     pub(crate) copies: Copies,
+    /// The stream applications at the last poll.
+    pub(crate) applications: RwLock<Vec<Arc<Application>>>,
     /// The recent verifications of each sink on this worker.
     pub(super) verifications: Mutex<Runs<Control>>,
     /// Each running verification holds one.
@@ -49,6 +52,7 @@ impl Monitor {
             findings: Findings::default(),
             positions,
             copies: Copies::default(),
+            applications: RwLock::default(),
             verifications: Mutex::default(),
             verification_permits: Arc::new(Semaphore::new(MAX_RUNS)),
             disk_findings: RwLock::default(),

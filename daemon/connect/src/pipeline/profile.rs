@@ -91,7 +91,7 @@ pub struct Profile {
     /// A sink's `topics.regex`.
     pub(crate) pattern: Option<JavaRegex>,
     /// The bootstrap servers, if it does not use the worker's cluster.
-    pub(super) cluster: Option<String>,
+    pub(crate) cluster: Option<String>,
     /// Whether failed records are skipped.
     pub(super) tolerates_errors: bool,
     /// Whether a sink allows the worker to have a table's rows sent again.

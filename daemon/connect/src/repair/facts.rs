@@ -1,6 +1,6 @@
 //! Gathers the facts of a source for the reconciler.
 
-use super::host::RepairHost;
+use super::{applications, host::RepairHost};
 use crate::{
     facts::{Configuration, ConnectorFacts, RunState},
     herder::HerderError,
@@ -68,7 +68,8 @@ impl Sinks {
         let sinks = self.described.iter().map(of_source).collect();
 
         let records = host.offsets().tables.select(name, |_| true);
-        Pipeline { source, records, sinks, repairs, wall_ms: RealClock.wall_ms() }
+        let applications = applications::facts(host, name);
+        Pipeline { source, records, sinks, applications, repairs, wall_ms: RealClock.wall_ms() }
     }
 }
 

@@ -5,6 +5,7 @@
 //! commands. [`watch`] does both in a loop, and [`requests`] for a user. [`freshness`] finds the time as of which each
 //! copy is current. They reach the monitor and the herder through the `RepairHost`.
 
+mod applications;
 mod comparison;
 mod delegation;
 mod driver;

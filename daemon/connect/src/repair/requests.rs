@@ -1,7 +1,7 @@
 //! Serves the requests of users that concern a source's changed tables.
 
 use super::{
-    delegation,
+    applications, delegation,
     driver::Driver,
     executor::{Executor, TopicReaders},
     facts, forecast, freshness,
@@ -66,6 +66,7 @@ impl Repairs {
         tokio::spawn(watch::run(Arc::clone(&driver), is_automatic));
         if is_automatic {
             host.monitor.herder.spawn(freshness::run(host.clone()));
+            host.monitor.herder.spawn(applications::run(host.clone()));
         }
         Self(driver)
     }

@@ -43,6 +43,11 @@ impl LogQuery {
         Self::of_table(&History::deserialize(offset).ok()?)
     }
 
+    /// The table of a stream application's results. If it `was_reset`, earlier files may have other types.
+    pub fn of_results(columns: Vec<String>, key: Vec<String>, was_reset: bool) -> Self {
+        Self { columns, record_key: key.clone(), key, is_redefined: was_reset, ..Self::default() }
+    }
+
     /// `None` unless a migration has changed the query that applied to the table's first files.
     pub(crate) fn of(record: &TableRecord) -> Option<Self> {
         Self::of_table(record.migrated.as_ref()?)

@@ -1,5 +1,6 @@
 //! Tests of the reconciler.
 
+mod application;
 mod change_log;
 mod decisions;
 mod mirror;

@@ -400,6 +400,7 @@ impl World {
             source,
             records: self.records.values().map(record).collect(),
             sinks: SINKS.map(|name| self.sink(name)).into(),
+            applications: Vec::new(),
             repairs: self.repairs.clone(),
             wall_ms: self.worker.clock_ms,
         }

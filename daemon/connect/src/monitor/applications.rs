@@ -1,0 +1,140 @@
+//! Relates the stream applications to the connectors that write their inputs and read their results.
+
+use super::{
+    copies::log_reports,
+    remedies::{cdc_sources, confirm_truncation},
+    state::Monitor,
+};
+use crate::{
+    applications::{Application, ApplicationStatus, ResultReaders, reports},
+    gaps::refillable_topic,
+    health::{CauseKind, Health},
+    pipeline::Profile,
+    sink_task::SinkTaskOptions,
+};
+use levada_connector_api::{ConnectorKind, Diagnostic, Fix, Remedy, Severity};
+use levada_reconciler::ChangeLog;
+use levada_table_sync::resync_remedy;
+use std::{collections::BTreeSet, sync::Arc};
+
+/// The applications of a source's pipeline.
+pub fn applications_of(monitor: &Monitor, source: &str) -> Vec<ApplicationStatus> {
+    let consumers = downstream_of(monitor, source).into_iter().filter(|one| one.is_consumer);
+    consumers.map(|one| reports::status(&one, &monitor.view().dismissals(source))).collect()
+}
+
+/// The applications that read a source's topics, or the results of such an application.
+pub(crate) fn downstream_of(monitor: &Monitor, source: &str) -> Vec<Arc<Application>> {
+    let mut others = monitor.applications.read().clone();
+    if others.is_empty() {
+        return others;
+    }
+
+    let mut topics = BTreeSet::from_iter(monitor.view().topics(source));
+    let mut found = Vec::new();
+    while let Some(at) = others.iter().position(|one| one.declaration.inputs.keys().any(|topic| topics.contains(topic)))
+    {
+        let application = others.remove(at);
+        topics.extend(application.declaration.outputs.keys().cloned());
+        found.push(application);
+    }
+    found
+}
+
+fn writer_of(monitor: &Monitor, topic: &str) -> Option<Arc<Application>> {
+    monitor.applications.read().iter().find(|one| one.declaration.outputs.contains_key(topic)).cloned()
+}
+
+/// Adds what a connector's health says about applications.
+pub(super) fn report(monitor: &Monitor, connector: &str, health: &mut Health) {
+    for cause in &mut health.causes {
+        offer_reset(monitor, &mut cause.diagnostic);
+    }
+
+    let found = match monitor.profiles.get(connector) {
+        Some(profile) if profile.kind == ConnectorKind::Sink => of_sink(monitor, &profile),
+        Some(_) => of_source(monitor, connector),
+        None => Vec::new(),
+    };
+    for report in found.into_iter().filter(|report| !monitor.view().dismissals(connector).contains(&report.id())) {
+        match report.severity {
+            Severity::Note => health.findings.push(report),
+            _ => health.degrade(CauseKind::Reported.of(report)),
+        }
+    }
+}
+
+fn of_source(monitor: &Monitor, source: &str) -> Vec<Diagnostic> {
+    let view = monitor.view();
+    let mut found = Vec::new();
+
+    for application in downstream_of(monitor, source).iter().filter(|one| one.is_consumer) {
+        found.extend(reports::delay(application));
+
+        for loss in application.losses() {
+            let mut report = reports::incomplete(application, &loss);
+            let writers = cdc_sources(monitor, std::slice::from_ref(&loss.topic));
+            if !writers.is_empty() && writers.iter().all(|writer| writer != source) {
+                continue;
+            }
+
+            if loss.needs_rows {
+                // The report of the automatic repair takes its place.
+                let is_repair =
+                    |other: &Diagnostic| other.kind == ChangeLog::TABLE_INCOMPLETE && other.topic == report.topic;
+                if log_reports(view, source).iter().any(is_repair) {
+                    continue;
+                }
+
+                let mut resync = resync_remedy("To send the table's rows again, run", Some(source), &loss.topic, None);
+                confirm_truncation(monitor, &mut resync);
+                let reset = writer_of(monitor, &loss.topic).map(|writer| reports::reset_remedy(&writer));
+                report.remedies.extend(if writers.is_empty() { reset } else { Some(resync) });
+            }
+            found.push(report);
+        }
+    }
+    found
+}
+
+fn of_sink(monitor: &Monitor, sink: &Profile) -> Vec<Diagnostic> {
+    let applications = monitor.applications.read().clone();
+    let mut found = Vec::new();
+
+    for application in &applications {
+        for topic in application.declaration.outputs.keys() {
+            if application.has_lost_results(topic) && has_begun_late(monitor, sink, application, topic) {
+                found.push(reports::missing_results(application, topic));
+            }
+        }
+    }
+    found
+}
+
+/// Whether a sink that keeps a table lacks the expired results, and does not report that itself.
+fn has_begun_late(monitor: &Monitor, sink: &Profile, application: &Application, topic: &str) -> bool {
+    let positions = monitor.positions(&sink.name).unwrap_or_default();
+    let Some(position) = positions.partitions.iter().find(|one| *one.partition.topic == *topic) else { return false };
+
+    // The task of a change log checks its target at the first record.
+    let is_unchecked_log = sink.is_change_log(None) && position.committed.is_none() && position.start >= position.end;
+    if sink.cluster.is_some() || !(is_unchecked_log || sink.keeps_by_key(None)) {
+        return false;
+    }
+
+    let group = SinkTaskOptions::group(&sink.name, &sink.stored);
+    application
+        .get::<ResultReaders>(&ResultReaders::key(topic))
+        .is_some_and(|readers| !readers.complete.contains(&group))
+}
+
+/// No source can send or compare an application's results, so a reset replaces those remedies in a gap of theirs.
+fn offer_reset(monitor: &Monitor, report: &mut Diagnostic) {
+    let Some(application) = report.topic.as_ref().and_then(|topic| writer_of(monitor, topic)) else { return };
+
+    let needs_source = |remedy: &Remedy| matches!(remedy.fix, Some(Fix::Resync { .. } | Fix::Repair { .. }));
+    if refillable_topic(report).is_some() || report.remedies.iter().any(needs_source) {
+        report.remedies.retain(|remedy| !needs_source(remedy));
+        report.remedies.insert(0, reports::reset_remedy(&application));
+    }
+}

@@ -1,0 +1,85 @@
+//! The part of stream applications in repairs (ADR 36).
+//!
+//! An application's table cannot be compared. But it has the same events as the topic's sinks, so their repair corrects
+//! it too. It counts as a change log only without such a sink, or for a gap of its own.
+
+use crate::{
+    change_log::{ChangeLog, ManualReason},
+    consumers::Consumers,
+    pipeline::{Application, Pipeline},
+    refill::{Refill, RefillStage, RefilledTable},
+};
+use levada_table_sync::TableRecord;
+use std::collections::BTreeMap;
+
+/// Stands for the sink in the application's refills.
+fn refill_name(application: &Application) -> String {
+    format!("application {}", application.name)
+}
+
+/// The reason of an application that reads a table, and does not allow its repair.
+pub(crate) fn objection(pipeline: &Pipeline, record: &TableRecord) -> Option<ManualReason> {
+    pipeline.applications.iter().find_map(|application| {
+        let reason = pipeline.topics(record).iter().find_map(|topic| application.objections.get(topic))?;
+        Some(ManualReason::Application { name: application.name.clone(), reason: reason.clone() })
+    })
+}
+
+/// The applications that need repairs of their own. `has_sink` says whether a sink keeps the table.
+pub(crate) fn logs(consumers: &Consumers<'_>, record: &TableRecord, has_sink: bool) -> Vec<ChangeLog> {
+    let pipeline = consumers.pipeline;
+    let rows = pipeline.source.connector.rows;
+    let Some(repairs) = &consumers.repairs else { return Vec::new() };
+
+    let mut logs = Vec::new();
+    for application in pipeline.applications.iter().filter(|one| one.tables.contains(&record.topic)) {
+        let gaps = application.gaps.iter().filter(|(_, topic)| **topic == record.topic).map(|(id, _)| id);
+        let (refilled, open): (Vec<&String>, Vec<_>) =
+            gaps.partition(|id| repairs.refills.iter().any(|refill| refill.gaps.contains_key(*id)));
+        if has_sink && refilled.is_empty() && open.is_empty() {
+            continue;
+        }
+
+        logs.push(ChangeLog {
+            name: pipeline.name().to_owned(),
+            application: Some(application.name.clone()),
+            is_direct: true,
+            is_reloaded_after_gap: rows.snapshots_after_gap && rows.truncates_before_snapshot,
+            // If the rows expire while it is stopped, it reports a gap.
+            is_writing: true,
+            has_gap: !open.is_empty(),
+            is_refilling: !refilled.is_empty(),
+            manual_reason: consumers.manual_reason(record),
+            ..ChangeLog::default()
+        });
+    }
+    logs
+}
+
+/// The refills of the gaps that a run's truncation of `records` ends.
+pub(crate) fn refills(consumers: &Consumers<'_>, run: &str, records: &[TableRecord]) -> Vec<Refill> {
+    let mut refills = Vec::new();
+    for application in &consumers.pipeline.applications {
+        for (id, topic) in &application.gaps {
+            let record = records.iter().find(|record| record.topic == *topic);
+            let Some(record) = record.filter(|record| consumers.why_ineffective(record).is_none()) else { continue };
+
+            let table = RefilledTable { topic: Some(topic.clone()), revision: record.revision };
+            refills.push(Refill {
+                run: run.to_owned(),
+                sink: refill_name(application),
+                tables: BTreeMap::from([(record.table.clone(), table)]),
+                gaps: BTreeMap::from([(id.clone(), topic.clone())]),
+                findings: Vec::new(),
+                stage: RefillStage::Reading,
+            });
+        }
+    }
+    refills
+}
+
+/// Whether an application still waits for a refill. It withdraws its gap when it reaches the truncation.
+pub(crate) fn awaits(pipeline: &Pipeline, refill: &Refill) -> bool {
+    let application = pipeline.applications.iter().find(|one| refill_name(one) == refill.sink);
+    application.is_some_and(|one| refill.is_reading() || refill.gaps.keys().any(|id| one.gaps.contains_key(id)))
+}
