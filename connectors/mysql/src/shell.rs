@@ -6,7 +6,7 @@ use crate::{
     error::{During, Error, Result},
     event::Origin,
     machine::{Channel, Command, Delivery, JobId, Machine, Notice, Now, Outcome, ReadCommand, ReadResponse, Restart},
-    net::{BinlogStream, Session},
+    net::{BinlogStream, NetError, Session},
     position::LogPosition,
     server::{self, Jobs, Server, Viewer},
     table::Definition,
@@ -221,7 +221,13 @@ impl Shell {
             };
             self.read_clocks();
         }
-        match event.during("reading the binlog, which needs the REPLICATION SLAVE privilege") {
+
+        let event = if matches!(event, Err(NetError::TooLarge { .. })) {
+            event.during(&format!("reading the binlog at {}", self.machine.place()))
+        } else {
+            event.during("reading the binlog, which needs the REPLICATION SLAVE privilege")
+        };
+        match event {
             Ok(None) => self.report_activity(),
             Ok(Some(event)) => {
                 self.stream.iter_mut().for_each(|stream| stream.has_events = true);

@@ -78,9 +78,15 @@ async fn probe(target: &ProbeTarget) -> Option<String> {
     let server = &target.server;
     let question = async {
         let sql = Sql::connect_with(&target.dialer, &target.credentials, None, LEVADA, "").await?;
+
+        // The wait for a row is one for a transaction. The row is in a table that both sessions have written or locked.
         let query = format!(
             "SELECT array_to_string(pg_blocking_pids({pid}), ', '), \
-             (SELECT string_agg(DISTINCT relation::regclass::text, ', ') FROM pg_locks WHERE pid = {pid} AND NOT granted)"
+             (SELECT string_agg(DISTINCT relation::regclass::text, ', ') FROM pg_locks WHERE pid = {pid} AND NOT granted), \
+             (SELECT string_agg(DISTINCT c.oid::regclass::text, ' or ') FROM pg_locks own \
+             JOIN pg_locks other USING (relation) JOIN pg_class c ON c.oid = own.relation AND c.relkind = 'r' \
+             WHERE own.pid = {pid} AND other.pid = ANY (pg_blocking_pids({pid})) \
+             AND own.mode <> 'AccessShareLock' AND other.mode <> 'AccessShareLock')"
         );
         sql.row("the session's waits can't be inspected", &query).await
     };
@@ -92,7 +98,11 @@ async fn probe(target: &ProbeTarget) -> Option<String> {
         )),
         Ok(Ok(Some(row))) => {
             let holders = row.get(0).filter(|holders| !holders.is_empty())?;
-            let what = row.get(1).map_or_else(|| "a row".to_owned(), |table| format!("table {table}"));
+            let what = match (row.get(1), row.get(2)) {
+                (Some(table), _) => format!("table {table}"),
+                (None, Some(table)) => format!("a row of table {table}"),
+                (None, None) => "a row".to_owned(),
+            };
             Some(format!(
                 "{what} is locked by another session (process {holders}) of the server {server}. The task resumes \
                  once that transaction ends; pg_stat_activity shows it, and pg_terminate_backend ends it"

@@ -57,6 +57,7 @@ impl Endpoint<'_> {
         let is_sqlite = self.url.backend == Backend::Sqlite;
         let default = if access == Access::Read { READ_TIMEOUT } else { WRITE_TIMEOUT };
         let watch = Watch {
+            table: None,
             problems: problems.cloned().unwrap_or_else(|| Arc::new(Problems::new(drop))),
             address: Arc::from(if is_sqlite { &*self.url.database } else { &*self.url.hosts }),
             limit: self.duration("socketTimeout")?.unwrap_or(default),

@@ -17,6 +17,8 @@ pub(crate) struct Watch {
     /// The server or file, for messages.
     pub address: Arc<str>,
     pub limit: Duration,
+    /// The table that is being written.
+    pub table: Option<String>,
 }
 
 impl Watch {
@@ -25,8 +27,10 @@ impl Watch {
         if let Ok(done) = timeout(SLOW.min(self.limit), &mut work).await {
             return Ok(done);
         }
+
+        let table = self.table.as_ref().map(|table| format!(" on table {table}")).unwrap_or_default();
         let text = format!(
-            "{} has not responded for {} s. Check that it is reachable, that no other transaction holds a lock, and that the \
+            "{} has not responded for {} s. Check that it is reachable, that no other transaction holds a lock{table}, and that the \
              statement can use an index",
             self.address,
             SLOW.as_secs()

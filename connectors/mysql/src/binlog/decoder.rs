@@ -61,6 +61,9 @@ pub(crate) fn mapped_table(event: &[u8], flavor: Flavor) -> Option<TableName> {
     Some(TableName { database: map.database.to_string(), table: map.table.to_string() })
 }
 
+/// The most tables of a statement that are kept for an error (invariant 9).
+const MAX_MAPPED: usize = 64;
+
 /// The state of one stream.
 pub(crate) struct Decoder {
     flavor: Flavor,
@@ -78,6 +81,10 @@ pub(crate) struct Decoder {
     is_void: bool,
     /// Whether the server that wrote the file counts YEAR among the types that have a sign.
     signs_years: bool,
+    /// The database and the name of each table whose rows can follow.
+    mapped: Vec<(Str, Str)>,
+    /// Whether the last event was a table map. The maps of one statement are adjacent.
+    is_mapping: bool,
 }
 
 impl Decoder {
@@ -95,6 +102,8 @@ impl Decoder {
             fragments: Fragments::default(),
             is_void: false,
             signs_years: true,
+            mapped: Vec::new(),
+            is_mapping: false,
         }
     }
 
@@ -110,6 +119,36 @@ impl Decoder {
     /// The position after the last event.
     pub(crate) fn position(&self) -> u64 {
         self.skips_to.unwrap_or(self.span.1)
+    }
+
+    /// Describes the current position for an error. An event that is too large is never read, so only the table maps
+    /// before it show its table.
+    pub(crate) fn place(&self) -> String {
+        let position = format!("{}:{}", self.file, self.position());
+        if self.mapped.is_empty() {
+            return position;
+        }
+
+        let name =
+            |(database, table): &(Str, Str)| TableName { database: database.to_string(), table: table.to_string() };
+        let tables: Vec<_> = self.mapped.iter().map(name).collect();
+        format!("{position} (in a change of {})", TableName::list(&tables))
+    }
+
+    fn track_tables(&mut self, body: &Body) {
+        let was_mapping = std::mem::replace(&mut self.is_mapping, matches!(body, Body::TableMap(_)));
+        match body {
+            Body::TableMap(map) => {
+                if !was_mapping {
+                    self.mapped.clear();
+                }
+                if self.mapped.len() < MAX_MAPPED {
+                    self.mapped.push((map.database.clone(), map.table.clone()));
+                }
+            }
+            Body::Rows(_) | Body::Heartbeat => {}
+            _ => self.mapped.clear(),
+        }
     }
 
     /// Hands over an event. Call [`Self::next`] until it returns `None` before the next one.
@@ -217,6 +256,7 @@ impl Decoder {
 
     fn event(&mut self, header: Header, body: &Bytes) -> Result<Event, BinlogError> {
         let body = self.body(header, body)?;
+        self.track_tables(&body);
         let (position, end_position) = self.span;
         Ok(Event { timestamp: header.timestamp, server_id: header.server_id, position, end_position, body })
     }

@@ -308,6 +308,19 @@ impl Parser<'_> {
 }
 
 impl TableName {
+    /// Names some tables in a message, such as `table shop.orders`.
+    pub(crate) fn list(tables: &[Self]) -> String {
+        const MAX_NAMES: usize = 5;
+
+        let names = tables.iter().take(MAX_NAMES).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        match tables.len() {
+            0 => "the tables".to_owned(),
+            1 => format!("table {names}"),
+            2..=MAX_NAMES => format!("the tables {names}"),
+            count => format!("the tables {names} and {} more", count - MAX_NAMES),
+        }
+    }
+
     /// The database and the table.
     pub(crate) fn parts(&self) -> (&str, &str) {
         (&self.database, &self.table)

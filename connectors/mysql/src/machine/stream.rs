@@ -369,10 +369,8 @@ impl Machine {
         if let Some(step) = self.transactions.steps.pop_front() {
             return self.apply(step, now).map(|()| None);
         }
-        let event = decoder.next().map_err(|source| Error::Binlog {
-            position: format!("{}:{}", decoder.file(), decoder.position()),
-            source: Box::new(source),
-        })?;
+        let event =
+            decoder.next().map_err(|source| Error::Binlog { position: decoder.place(), source: Box::new(source) })?;
         let Some(event) = event else { return Ok(Some(Command::Receive)) };
         if matches!(event.body, Body::Heartbeat) {
             self.lag = Duration::ZERO;
@@ -465,6 +463,11 @@ impl Machine {
             decoder.push(event);
             self.has_new_event = true;
         }
+    }
+
+    /// Where the stream is, for an error.
+    pub(crate) fn place(&self) -> String {
+        self.decoder.as_ref().map(Decoder::place).unwrap_or_default()
     }
 
     /// The tables whose definitions will be needed, among those of the received events and the `buffered` ones.

@@ -49,19 +49,23 @@ impl LockPolicy {
         if self.is_momentary {
             session.execute(&format!("SET SESSION wait_timeout = {MAX_HOLD_SECONDS}")).await.during(ACTION)?;
         }
-        let is_locked = (self.may_lock_server && self.request(&mut session, "FLUSH TABLES WITH READ LOCK").await?)
+
+        let action =
+            format!("locking {} for the start of the snapshot (snapshot.locking.mode)", TableName::list(tables));
+        let is_locked = (self.may_lock_server
+            && self.request(&mut session, &action, "FLUSH TABLES WITH READ LOCK").await?)
             || locks.is_empty()
-            || self.request(&mut session, &format!("LOCK TABLES {}", locks.join(", "))).await?;
+            || self.request(&mut session, &action, &format!("LOCK TABLES {}", locks.join(", "))).await?;
         Ok(is_locked.then(|| WriteLock(session)))
     }
 
     /// Returns false if the user lacks the privilege.
-    async fn request(self, session: &mut Session, sql: &str) -> Result<bool> {
+    async fn request(self, session: &mut Session, action: &str, sql: &str) -> Result<bool> {
         // The server's timeout applies to each table, and it keeps the earlier locks meanwhile.
         let Ok(response) = timeout(self.wait + SHORT_WAIT, session.execute(sql)).await else {
-            return Err(Error::Busy(format!("{ACTION}: the lock was not granted in time")));
+            return Err(Error::Busy(format!("{action}: the lock was not granted in time")));
         };
-        match response.during(ACTION) {
+        match response.during(action) {
             Err(error) if error.is_denied() => Ok(false),
             Err(error) if error.code().is_some_and(|code| UNKNOWN_CODES.contains(&code)) => {
                 Err(Error::Busy(error.to_string()))

@@ -163,7 +163,7 @@ impl Script {
             let (mut update, insert) =
                 (Vec::new(), [values.insert_head(self.backend, plan).as_bytes(), &self.piece].concat());
             values.update(self.backend, plan, &mut update);
-            self.check_size(update.len().max(insert.len()))?;
+            self.check_size(&plan.table, update.len().max(insert.len()))?;
             self.flush();
             self.step_bytes += update.len() + insert.len();
             self.steps.push(Step::UpdateOrInsert(Arc::clone(&plan.table), update, insert));
@@ -176,7 +176,7 @@ impl Script {
             Verb::Delete => (format!("DELETE FROM {} WHERE ", plan.table.sql), String::new()),
         };
         let bytes = head.len() + self.piece.len() + tail.len();
-        self.check_size(bytes)?;
+        self.check_size(&plan.table, bytes)?;
         self.close();
         if self.request.len() + bytes >= self.request_bytes
             || self.table.as_ref().is_some_and(|table| !Arc::ptr_eq(table, &plan.table))
@@ -192,7 +192,7 @@ impl Script {
         Ok(())
     }
 
-    fn check_size(&self, bytes: usize) -> Result<()> {
+    fn check_size(&self, table: &Table, bytes: usize) -> Result<()> {
         if bytes <= self.max_packet_bytes {
             return Ok(());
         }
@@ -202,8 +202,8 @@ impl Script {
             "; raise the server's max_allowed_packet and restart the task"
         };
         Err(Error::Record(format!(
-            "the row takes {bytes} bytes as SQL, and the database accepts {}{fix}",
-            self.max_packet_bytes
+            "a row of table {} takes {bytes} bytes as SQL, and the database accepts {}{fix}",
+            table.name, self.max_packet_bytes
         )))
     }
 

@@ -57,7 +57,11 @@ pub(super) async fn finish(connection: &mut Connection, tables: &[Arc<Table>]) -
 
 async fn run(connection: &mut Connection, table: &Table, sql: Vec<u8>) -> Result<u64> {
     let sql = String::from_utf8(sql).map_err(|_| Error::Record("a value is not valid UTF-8".to_owned()))?;
-    instants::run(connection, &format!("table {} cannot be written", table.name), sql).await
+
+    connection.watch.table = Some(table.name.to_string());
+    let matched = instants::run(connection, &format!("table {} cannot be written", table.name), sql).await;
+    connection.watch.table = None;
+    matched
 }
 
 /// Fails if one of the tables has been altered.

@@ -106,7 +106,7 @@ impl ErrorPolicy {
         if self.tolerates(task, metrics, &failed, error, now_ms) {
             return Ok(());
         }
-        Err(TaskFailure::tolerance_exceeded(error))
+        Err(TaskFailure::tolerance_exceeded(error, &failed.position))
     }
 
     /// Counts and logs a record that failed permanently, and returns whether it may be skipped.
@@ -134,7 +134,7 @@ impl ErrorPolicy {
             _ => true,
         };
         if self.tolerance == Tolerance::All && tolerated {
-            metrics.recent.failed(failed.stage, &error.to_string());
+            metrics.recent.failed(failed.stage, &format!("{error} ({})", failed.position));
             if metrics.records_skipped.fetch_add(1, Ordering::Relaxed) == 0 {
                 tracing::warn!(
                     connector = %task.connector, task = task.task, stage = failed.stage.name(), error = %error,

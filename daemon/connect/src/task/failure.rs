@@ -46,10 +46,10 @@ impl TaskFailure {
         Self { trace, cancelled: error.kind == ErrorKind::Cancelled }
     }
 
-    /// A record failed and errors are not tolerated.
-    pub(crate) fn tolerance_exceeded(error: &ConnectorError) -> Self {
+    /// A record failed and errors are not tolerated. `position` has its topic, which transforms and converters do not name.
+    pub(crate) fn tolerance_exceeded(error: &ConnectorError, position: &str) -> Self {
         let mut trace = format!("{CONNECT_EXCEPTION}: Tolerance exceeded in error handler");
-        let _ = write!(trace, "\nCaused by: {}: {error}", exception_class(error.kind));
+        let _ = write!(trace, "\nCaused by: {}: {error} ({position})", exception_class(error.kind));
         push_causes(&mut trace, error);
         Self { trace, cancelled: false }
     }
@@ -209,10 +209,10 @@ mod tests {
 
     #[test]
     fn tolerance_trace_starts_as_connects_does() {
-        let failure = TaskFailure::tolerance_exceeded(&ConnectorError::data("not JSON"));
+        let failure = TaskFailure::tolerance_exceeded(&ConnectorError::data("not JSON"), "topic t");
         assert!(failure.trace.starts_with(
             "org.apache.kafka.connect.errors.ConnectException: Tolerance exceeded in error handler\n\
-             Caused by: org.apache.kafka.connect.errors.DataException: not JSON"
+             Caused by: org.apache.kafka.connect.errors.DataException: not JSON (topic t)"
         ));
     }
 }

@@ -135,9 +135,13 @@ impl SnapshotSession {
         if config.initial.locking != LockingMode::Shared || tables.is_empty() {
             return Ok(());
         }
-        let names: Vec<_> = tables.iter().map(TableId::quoted).collect();
-        let query = format!("LOCK TABLE {} IN ACCESS SHARE MODE", names.join(", "));
-        self.sql.execute("the tables can't be locked", &query).await
+
+        // The server's error for a timeout does not name the table.
+        for table in tables {
+            let query = format!("LOCK TABLE {} IN ACCESS SHARE MODE", table.quoted());
+            self.sql.execute(&format!("table {table} can't be locked"), &query).await?;
+        }
+        Ok(())
     }
 
     /// Exports the transaction's snapshot, and returns its name.

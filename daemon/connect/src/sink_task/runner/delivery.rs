@@ -174,7 +174,8 @@ impl Runner {
             Err(Unconverted::Broken(failure)) => return Err(failure),
             Err(Unconverted::Rejected { offset, error }) => {
                 let stopped = self.context.stop_table(&partition, offset, error);
-                stopped.map_err(|error| TaskFailure::tolerance_exceeded(&error))?;
+                let position = format!("topic {}, partition {}, offset {offset}", partition.topic, partition.partition);
+                stopped.map_err(|error| TaskFailure::tolerance_exceeded(&error, &position))?;
                 offset
             }
         };
