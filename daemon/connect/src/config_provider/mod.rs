@@ -6,12 +6,14 @@
 //! (invariant 12, see [`secrets`](levada_telemetry::secrets)).
 
 mod in_use;
+mod missing;
 pub(crate) mod partial;
 mod placeholder;
 mod properties;
 mod providers;
 
 pub use in_use::ValuesInUse;
+pub(crate) use missing::missing_providers;
 pub(crate) use providers::ProviderError;
 pub use providers::{LookupError, Providers, Reader, SystemReader};
 

@@ -120,6 +120,15 @@ impl Items {
         })
     }
 
+    /// Replaces the errors of a key with their cause.
+    pub(super) fn replace_errors(&mut self, name: &str, cause: String) {
+        self.typed.retain(|(key, _), _| key != name);
+        for item in self.list.iter_mut().filter(|item| item.name == name) {
+            item.errors.clear();
+        }
+        self.error(name, None, cause);
+    }
+
     /// Adds an error to a key. An undefined key is listed first, as in Kafka Connect.
     pub fn error(&mut self, name: &str, value: Option<&str>, message: impl Into<String>) {
         let at = self.list.iter().position(|item| item.name == name).unwrap_or_else(|| {

@@ -26,7 +26,7 @@ pub use unknown::needs_attention;
 pub(crate) use unknown::unknown_keys;
 
 use crate::{
-    config_provider::{Providers, Resolved},
+    config_provider::{Providers, Resolved, missing_providers},
     hiding,
     plugin::{Lifetime, NotFound, Plugin, Registry, placement},
     preset::{self, Presets},
@@ -266,6 +266,16 @@ pub fn validate(
     for error in unresolved {
         items.error(&error.0, stored.get(&error.0).map(String::as_str), error.1);
     }
+
+    // Kafka Connect accepts such a placeholder, so it only explains a rejection, and never causes one.
+    for (key, message) in missing_providers(providers, &stored) {
+        if items.errors().next().is_some() {
+            items.replace_errors(key, message);
+        } else {
+            slips.push(message);
+        }
+    }
+
     // A key that the preset has added is not the user's mistake.
     let unknown =
         unknown_keys(plugin, converters, selected).into_iter().filter(|found| stored.contains_key(&found.key));

@@ -95,16 +95,5 @@ async fn errors_of(rest: &Rest, name: &str, config: &RawConfig) -> Result<Vec<St
         let errors = value["errors"].as_array().into_iter().flatten().filter_map(Json::as_str);
         lines.extend(errors.map(|error| format!("{name}: {key}: {error}")));
     }
-    if !lines.is_empty() {
-        let of_keys = config.iter().filter_map(|(key, value)| Some((key, variable(value.as_deref()?)?)));
-        lines.extend(of_keys.map(|(key, variable)| {
-            format!("{name}: note: {key} has ${{env:{variable}}}, which stays as it is unless the node has config.providers=env")
-        }));
-    }
     Ok(lines)
-}
-
-/// The name in the first `${env:NAME}`. As in Kafka Connect, a node without that provider reports no error for it.
-fn variable(value: &str) -> Option<&str> {
-    Some(value.split_once("${env:")?.1.split_once('}')?.0)
 }

@@ -55,7 +55,7 @@ fn a_mistake_in_any_file_changes_nothing() {
     cli.define("b", "  tasks.max: many\nstate: stopped\n");
     cli.define("c", "  batch.size: ${env:FEW}\n");
     let error = cli.run("connectors apply git", 2).err;
-    assert_has(&error, "batch.size has ${env:FEW}");
+    assert_has(&error, "batch.size has a placeholder ${env:...}");
     assert!(error.contains("b: tasks.max") && error.contains("c: batch.size"), "{error}");
     assert_eq!(cli.run("connectors diff git -o name", 4).out, "a\nb\nc\n");
     assert_eq!(cli.json("connectors diff git", 4)[1]["state"]["old"], "running");
