@@ -2,6 +2,7 @@
 
 use super::{
     AdminError, ClusterAdmin, DEADLINE, Result, assignment,
+    dead_letters::SENT_FROM,
     error::check,
     groups::names,
     records::{RecordCounter, Span},
@@ -15,7 +16,7 @@ use levada_kafka_wire::{
         fetch::{FetchPartition, FetchRequest, FetchTopic},
         list_groups::ListGroupsRequest,
     },
-    records::{BatchHeader, BatchIter},
+    records::{Batch, BatchIter},
 };
 use levada_pipelines::Expiry;
 use std::{
@@ -27,6 +28,7 @@ use std::{
 const SEARCHED_OFFSETS: i64 = 5000;
 const FETCH_BYTES: i32 = 1 << 20;
 const MAX_FETCHES: usize = 8;
+const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
 
 /// Examines the use of topics.
 pub(crate) struct TopicUsage {
@@ -93,8 +95,10 @@ impl TopicUsage {
             for _ in 0..MAX_FETCHES {
                 let fetched = if next < end { self.batches(&name, partition, next).await? } else { Vec::new() };
                 let Some(last) = fetched.last() else { break };
-                next = last.next_offset();
-                batches.extend(fetched.into_iter().filter(|batch| !batch.is_control() && batch.records_count > 0));
+                next = last.header.next_offset();
+
+                let headers = fetched.into_iter().filter(|batch| !is_resent(batch)).map(|batch| batch.header);
+                batches.extend(headers.filter(|batch| !batch.is_control() && batch.records_count > 0));
             }
 
             // A task has one producer at a time. Its id changes with a restart, and never changes back.
@@ -109,19 +113,19 @@ impl TopicUsage {
         Ok(is_mixed || batches.iter().any(|batch| !batch.has_producer_id()))
     }
 
-    async fn batches(&self, topic: &TopicName, partition: i32, fetch_offset: i64) -> Result<Vec<BatchHeader>> {
+    async fn batches(&self, topic: &TopicName, partition: i32, fetch_offset: i64) -> Result<Vec<Batch>> {
         let wanted = FetchPartition { partition, fetch_offset, partition_max_bytes: FETCH_BYTES, ..Default::default() };
         let topics = vec![FetchTopic { topic: topic.name.to_string(), topic_id: topic.id, partitions: vec![wanted] }];
         let response = self.cluster.call(FetchRequest { topics, max_bytes: FETCH_BYTES, ..Default::default() }).await?;
 
-        let mut headers = Vec::new();
+        let mut fetched = Vec::new();
         for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             check(&format!("topic {}", topic.name), data.error_code, None)?;
             let chunks = data.records.as_ref().and_then(|records| records.chunks()).unwrap_or_default();
             let batches = BatchIter::of_chunks(chunks.iter().cloned());
-            headers.extend(batches.map_while(|batch| Some(batch.ok()?.header)));
+            fetched.extend(batches.map_while(std::result::Result::ok));
         }
-        Ok(headers)
+        Ok(fetched)
     }
 
     async fn backlog(&self, topic: &str, group: Option<&GroupProgress>) -> Result<Vec<Span>> {
@@ -132,6 +136,17 @@ impl TopicUsage {
         });
         Ok(spans.filter(|span| span.from < span.to).collect())
     }
+}
+
+/// Whether the node has resent a batch from a dead letter queue. Such records were in the topic before.
+fn is_resent(batch: &Batch) -> bool {
+    // A resend uses no transaction, so most batches of a source need not be decompressed.
+    if batch.header.is_transactional() {
+        return false;
+    }
+
+    let Ok(mut records) = batch.records(MAX_DECOMPRESSED_BYTES) else { return false };
+    records.all(|record| record.is_ok_and(|record| record.headers.iter().any(|header| header.key == SENT_FROM)))
 }
 
 /// The most producers that have written at the same time, given the producer id of each batch of a partition.

@@ -18,6 +18,7 @@ pub(crate) use list::DeadLetterQuery;
 pub use list::{DeadLetterQueues, DeadLetters};
 pub(super) use marks_log::MarksTopic;
 pub use record::Origin;
+pub(super) use record::SENT_FROM;
 pub use resend::Resend;
 pub(crate) use resend::{Choice, RecordEdit, ResendRequest, Resender};
 pub use snapshot_offer::SnapshotOffer;

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// The prefix of Connect's context headers.
 const CONTEXT: &str = "__connect.errors.";
 /// The header in which a resent record carries its position in the dead letter queue.
-pub(super) const SENT_FROM: &str = "levada.dead.letter";
+pub(in crate::admin) const SENT_FROM: &str = "levada.dead.letter";
 /// Maximum characters of an error message.
 const LONGEST: usize = 20_000;
 
