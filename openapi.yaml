@@ -103,7 +103,7 @@ paths:
       responses:
         "201":
           description: Created
-          headers: {Location: {description: URL of the connector, schema: {type: string}}, ETag: {$ref: "#/components/headers/ETag"}, Levada-Finding: {$ref: "#/components/headers/Finding"}}
+          headers: {Levada-Advice: {$ref: "#/components/headers/Advice"}, Location: {description: URL of the connector, schema: {type: string}}, ETag: {$ref: "#/components/headers/ETag"}, Levada-Finding: {$ref: "#/components/headers/Finding"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}
         "400": {$ref: "#/components/responses/BadRequest"}
         "409": {$ref: "#/components/responses/Conflict"}
@@ -158,7 +158,7 @@ paths:
         content: {application/json: {schema: {$ref: "#/components/schemas/ConfigInput"}}}
       responses:
         "200": {description: Replaced, headers: {ETag: {$ref: "#/components/headers/ETag"}, Levada-Finding: {$ref: "#/components/headers/Finding"}}, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
-        "201": {description: Created, headers: {ETag: {$ref: "#/components/headers/ETag"}, Levada-Finding: {$ref: "#/components/headers/Finding"}}, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
+        "201": {description: Created, headers: {Levada-Advice: {$ref: "#/components/headers/Advice"}, ETag: {$ref: "#/components/headers/ETag"}, Levada-Finding: {$ref: "#/components/headers/Finding"}}, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
         "400": {$ref: "#/components/responses/BadRequest"}
         "415": {$ref: "#/components/responses/UnsupportedMediaType"}
         "412": {$ref: "#/components/responses/PreconditionFailed"}
@@ -962,6 +962,7 @@ paths:
                 properties:
                   name: {type: string}
                   lag_records: {type: [integer, "null"], description: "Records that a sink's group has not committed, also while no task runs"}
+                  topic_records: {type: [object, "null"], additionalProperties: {type: integer}, description: The records of each topic since the tasks have started; null unless all of them run on one worker}
                   tasks:
                     type: array
                     items:
@@ -2624,9 +2625,9 @@ paths:
   /v1/role:
     get:
       operationId: getRole
-      summary: The caller's role; admin if the node requires no authentication
+      summary: The caller's name and role; null and admin if the node requires no authentication
       responses:
-        "200": {description: OK, content: {application/json: {schema: {type: object, required: [role], properties: {role: {enum: [read, operate, admin]}}, additionalProperties: false}}}}
+        "200": {description: OK, content: {application/json: {schema: {type: object, required: [role], properties: {role: {enum: [read, operate, admin]}, user: {type: [string, "null"]}}, additionalProperties: false}}}}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Denied"}
         default: {$ref: "#/components/responses/OtherError"}
@@ -2888,6 +2889,9 @@ components:
     plugin: {name: plugin, in: path, required: true, description: "Full class, simple class, or alias", schema: {type: string}}
 
   headers:
+    Advice:
+      description: What the developers of a new source's database should know. No later response repeats it
+      schema: {type: string}
     ETag:
       description: Identifies the stored configuration, for If-Match. It is opaque, and does not follow the state or the tasks.
       schema: {type: string}
@@ -3190,6 +3194,8 @@ components:
           table: {type: string}
           topic: {type: [string, "null"]}
           state: {enum: [waiting, copying, streaming, out_of_date, stopped, dropped]}
+          user_action: {enum: [paused, removed, null], description: "Set if it is stopped only by a pause, or dropped because the source's configuration leaves it out"}
+          records_sent: {type: [integer, "null"], description: The records that the source has sent to its topic since the source's tasks have started}
           details: {type: array, items: {type: string}}
           in_step: {type: [boolean, "null"], description: Whether its copy shows the applied position; null without one}
           rows_read: {type: [integer, "null"], description: Only while the source copies the table}
@@ -3236,6 +3242,12 @@ components:
         health: {type: string}
         lag: {type: [integer, "null"], description: The records of this pipeline that a sink has yet to write}
         shared_with: {type: array, items: {type: string}, description: The other pipelines whose topics a sink reads}
+        current_as_of_ms: {type: [integer, "null"], description: A sink's target has every change up to this time; null without evidence}
+        can_verify: {type: boolean, description: Whether it can take part in a verification}
+        verification:
+          type: [object, "null"]
+          description: The result of a sink's last verification
+          properties: {verdict: {enum: [equal, different, inconclusive, not_verifiable]}, finished_ms: {type: integer}}
     PipelineStateChange:
       type: object
       required: [name, connectors, notes]
@@ -3358,6 +3370,7 @@ components:
         source: {type: string, description: Without credentials}
         target: {type: string, description: Without credentials}
         exists: {type: boolean, description: Whether this mirror existed before the request}
+        advice: {type: [string, "null"], description: What the developers of the source's database should know; only for a new mirror}
         connectors:
           type: array
           description: The source and the sink; a placeholder for an environment variable stands for each secret

@@ -73,7 +73,7 @@ async fn survey(config: &SourceConfig, raw: &Config) -> Result<SourceSurvey> {
         let TableName { database: schema, table: name } = it.name;
         let description =
             Description { schema: schema.clone(), name: name.clone(), family: Some(Family::MySql), ..described };
-        SourceTable { schema, name, columns, hides_key, estimated_rows: it.rows, description, default_collation: None }
+        SourceTable { schema, name, columns, hides_key, estimated_rows: it.rows, description, ..SourceTable::default() }
     });
     Ok(SourceSurvey { identity, tables: tables.collect(), ..SourceSurvey::default() })
 }

@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use levada_connector_api::{self as api, Config, ConnectorConfig, Diagnostic, Preset, Remedy, SourceOffset};
 use levada_table_sync::setup::{
     database::{Ownership, ServerObject, ServerObjectKind, SlotObservation, SourceSlot},
-    survey::{DatabaseIdentity, SourceTable},
+    survey::{DatabaseIdentity, Membership, SourceTable},
 };
 use std::time::Duration;
 
@@ -114,6 +114,39 @@ fn publication_objects(owner: &str, derived: Option<&str>, config: &Config, othe
     owned.filter(|name| *name != used).into_iter().chain([used.as_str()]).map(object).collect()
 }
 
+/// Whether the tables that an edit leaves out also leave the publication.
+fn of_left_out_tables(left_out: &[SourceTable], config: &Config, others: &[Config]) -> Option<Diagnostic> {
+    let name = &server_objects::PUBLICATION.name_in(config);
+    let published: Vec<_> = left_out.iter().filter(|table| table.membership != Membership::Absent).collect();
+    if published.is_empty() {
+        return None;
+    }
+
+    let is_own = prunes(config) || has_presets_publication(config);
+    if is_own && published.iter().all(|table| table.membership == Membership::Managed) {
+        return Some(Diagnostic::note(format!(
+            "the source removes the tables that are left out from publication {name}"
+        )));
+    }
+
+    let note = Diagnostic::note(format!(
+        "the tables that are left out stay in publication {name}, so the server still sends their changes, and they \
+         still need a replica identity"
+    ));
+    let listed: Vec<_> = published
+        .iter()
+        .filter(|table| table.membership != Membership::Implied)
+        .map(|table| format!("ONLY {}", TableId { schema: table.schema.clone(), name: table.name.clone() }.quoted()))
+        .collect();
+    if listed.is_empty() {
+        return Some(note);
+    }
+
+    let fix = format!("ALTER PUBLICATION {} DROP TABLE {};", identifier(name), listed.join(", "));
+    let removal = Remedy::sql("If nothing else reads them, afterwards run as its owner", fix);
+    Some(server_objects::PUBLICATION.advise(note, removal, name, config, others))
+}
+
 pub(crate) struct MirrorSlot;
 
 impl SourceSlot for MirrorSlot {
@@ -205,24 +238,10 @@ impl SourceSlot for MirrorSlot {
     ) -> Vec<Diagnostic> {
         let name = &server_objects::PUBLICATION.name_in(before);
         let mut notes = Vec::new();
-        let quoted = |SourceTable { schema, name, .. }: &SourceTable| {
-            format!("ONLY {}", TableId { schema: schema.clone(), name: name.clone() }.quoted())
-        };
         if *name != server_objects::PUBLICATION.name_in(after) {
             notes.push(remaining_publication(name, ", and can make writes to its tables fail", before, others));
-        } else if !left_out.is_empty() && (prunes(after) || has_presets_publication(after)) {
-            notes.push(Diagnostic::note(format!(
-                "the source removes the tables that are left out from publication {name}"
-            )));
-        } else if !left_out.is_empty() {
-            let text = format!(
-                "the tables that are left out stay in publication {name}, so the server still sends their changes, and they still need \
-                 a replica identity"
-            );
-            let tables: Vec<_> = left_out.iter().map(quoted).collect();
-            let fix = format!("ALTER PUBLICATION {} DROP TABLE {};", identifier(name), tables.join(", "));
-            let removal = Remedy::sql("If nothing else reads them, afterwards run as its owner", fix);
-            notes.push(server_objects::PUBLICATION.advise(Diagnostic::note(text), removal, name, after, others));
+        } else {
+            notes.extend(of_left_out_tables(left_out, after, others));
         }
         if !agree(before, after, &HOSTS) {
             let slot = SLOT.name_in(before);

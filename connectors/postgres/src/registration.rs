@@ -91,6 +91,13 @@ impl SourceDatabase for MirrorSource {
         failover.into_iter().chain([(OWNED.to_owned(), survey.new_publication.clone().unwrap_or_default())]).collect()
     }
 
+    fn creation_advice(&self) -> Option<&'static str> {
+        Some(
+            "While a table is published, PostgreSQL rejects a migration that drops its primary key and then updates or \
+             deletes rows in the same transaction. Begin such a migration with `ALTER TABLE ... REPLICA IDENTITY FULL`.",
+        )
+    }
+
     fn keyless_cost(&self) -> Option<&'static str> {
         Some("The source's table needs REPLICA IDENTITY FULL, which takes a short exclusive lock, and stays")
     }

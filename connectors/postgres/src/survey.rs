@@ -2,7 +2,7 @@
 
 use crate::{
     catalog::{self, Publication, Slot, number, text},
-    config::SourceConfig,
+    config::{PublicationMode, SourceConfig},
     error::{Error, Result},
     filter::Filters,
     jdbc,
@@ -15,10 +15,11 @@ use levada_connector_jdbc::{
     sink::{Dialect, Settings, route::target_name},
 };
 use levada_table_sync::setup::survey::{
-    DatabaseIdentity, JDBC_STATE_TABLES, SourceSurvey, SourceTable, TargetSurvey, TargetTable, counting_rows,
+    DatabaseIdentity, JDBC_STATE_TABLES, Membership, SourceSurvey, SourceTable, TargetSurvey, TargetTable,
+    counting_rows,
 };
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     time::Duration,
 };
 
@@ -59,7 +60,10 @@ pub fn survey_source(raw: &Config) -> api::Result<SourceSurvey> {
         let (rows, mut described) = (estimates(&sql).await?, Box::pin(describe_source(&config, &sql)).await?);
         let collation = catalog::default_collation(&sql).await?;
         let hidden_keys = with_hidden_keys(&sql, &filters, &listed).await?;
-        let table = |(oid, TableId { schema, name })| {
+        let members = Box::pin(memberships(&sql, &config, version)).await?;
+        let table = |(oid, id): (u32, TableId)| {
+            let membership = members.get(&id).copied().unwrap_or(Membership::Absent);
+            let TableId { schema, name } = id;
             let mut description = described.remove(&oid).unwrap_or_default();
             description.schema.clone_from(&schema);
             description.name.clone_from(&name);
@@ -75,6 +79,7 @@ pub fn survey_source(raw: &Config) -> api::Result<SourceSurvey> {
                 estimated_rows,
                 description,
                 default_collation: collation.clone(),
+                membership,
             }
         };
         let slot = Slot::new(&config.streaming).state(&sql, version).await?;
@@ -86,6 +91,20 @@ pub fn survey_source(raw: &Config) -> api::Result<SourceSurvey> {
             supports_failover: Slot::can_fail_over(&sql, version).await?,
         })
     })
+}
+
+/// The tables of the source's publication.
+async fn memberships(sql: &Sql, config: &SourceConfig, version: u32) -> Result<BTreeMap<TableId, Membership>> {
+    let publication = Publication::new(&config.streaming);
+    let is_managed = config.enrolls_tables()
+        && config.streaming.publication_mode == PublicationMode::Filtered
+        && publication.is_alterable(sql).await?;
+    let by_name = if is_managed { Membership::Managed } else { Membership::Listed };
+
+    let published = publication.tables(sql, version).await?;
+    let mut members: BTreeMap<_, _> = published.into_iter().map(|id| (id, Membership::Implied)).collect();
+    members.extend(publication.listed(sql).await?.into_values().map(|id| (id, by_name)));
+    Ok(members)
 }
 
 /// The estimated rows by OID. A partitioned table has those of its partitions. The live count is zero on a standby and after a

@@ -179,6 +179,15 @@ fn counts(task: &dyn RunningTask) -> Option<(u64, u64)> {
     Some((read(&metrics.source_record_write) + read(&metrics.sink_record_send), read(&metrics.record_failures)))
 }
 
+/// The records that these tasks have moved since their start, by topic.
+pub fn topic_records(tasks: &Running) -> BTreeMap<String, u64> {
+    let mut totals = BTreeMap::new();
+    for (topic, records) in tasks.iter().filter_map(|(_, task)| Some(task.metrics()?.topics())).flatten() {
+        *totals.entry(topic).or_default() += records;
+    }
+    totals
+}
+
 /// Groups the running tasks, which are sorted, by connector.
 pub fn by_connector(running: &Running) -> BTreeMap<&str, &Running> {
     let parts = running.chunk_by(|(a, _), (b, _)| a.connector == b.connector);

@@ -9,6 +9,7 @@ use levada_connector_api::{Config, Progress, TaskState};
 use levada_reconciler::{ChangedTable, CopyFreshness};
 use levada_verify::Report;
 use serde::Deserialize;
+use std::collections::BTreeMap;
 
 /// A change of one connector. It may hold passwords, so it has no `Debug` (invariant 12).
 #[derive(Clone, Copy)]
@@ -62,6 +63,8 @@ pub struct TaskReport {
     pub progress: Progress,
     /// Its state, without the faults.
     pub state: TaskState,
+    /// The records of each topic since all of the connector's tasks have started, if they are known.
+    pub topic_records: Option<BTreeMap<String, u64>>,
 }
 
 /// Reaches each connector on the worker that is responsible for it, with the permissions of one caller.

@@ -36,6 +36,15 @@ impl Databases {
         self.source(config).ok()?.slot()
     }
 
+    /// What the user who creates this source should know about its database.
+    pub fn creation_advice(&self, config: &Config) -> Option<&'static str> {
+        let database = self.source(config).ok()?;
+        let advice = database.creation_advice()?;
+
+        // A source that only takes a snapshot has no lasting effect.
+        database.slot().is_none_or(|slot| slot.is_kept_by(config)).then_some(advice)
+    }
+
     /// The database of a sink's configuration.
     pub(crate) fn target(&self, config: &Config) -> Result<&'static dyn TargetDatabase> {
         let found = self.targets.iter().find(|target| target.address(config).is_some());

@@ -27,6 +27,7 @@ mod revision;
 mod selection;
 mod settings;
 mod status;
+mod table_summary;
 #[cfg(test)]
 mod tests;
 pub mod v1;

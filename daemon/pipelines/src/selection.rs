@@ -98,15 +98,54 @@ impl Name {
         if self.has_twin { format!("(?-i:{literal})") } else { literal }
     }
 
-    /// Whether a pattern stands for this name alone, as users write it or as [`Self::pattern`] does.
+    /// Whether a pattern stands for this name alone, as users, the web UI or [`Self::pattern`] write it.
     fn is_written_as(&self, pattern: &str) -> bool {
         let is_spelled_out = !self.has_twin && pattern.replace('\\', "").eq_ignore_ascii_case(&self.text);
-        pattern == self.pattern() || (is_spelled_out && self.is_matched_by(pattern))
+        pattern == self.pattern()
+            || exact_name(pattern).is_some_and(|name| name == self.text)
+            || (is_spelled_out && self.is_matched_by(pattern))
     }
 
     fn is_matched_by(&self, pattern: &str) -> bool {
-        let regex = JavaRegex::with_options(pattern, Options { ignore_case: true, ..Options::CONNECTOR });
-        regex.is_ok_and(|regex| regex.matches(&self.text).unwrap_or(false))
+        matcher(pattern)(&self.text)
+    }
+}
+
+/// The only name that a pattern such as `(?-i:public\.orders)` matches.
+fn exact_name(pattern: &str) -> Option<String> {
+    let mut characters = pattern.strip_prefix("(?-i:")?.strip_suffix(')')?.chars();
+    let mut name = String::new();
+    while let Some(character) = characters.next() {
+        match character {
+            '\\' => name.push(characters.next().filter(char::is_ascii_punctuation)?),
+            _ if "^$.|?*+()[]{}".contains(character) => return None,
+            _ => name.push(character),
+        }
+    }
+    Some(name)
+}
+
+/// The web UI writes an exact name for each table, and those need not be compiled.
+fn matcher(pattern: &str) -> Box<dyn Fn(&str) -> bool> {
+    if let Some(exact) = exact_name(pattern) {
+        return Box::new(move |name| name == exact);
+    }
+
+    let regex = JavaRegex::with_options(pattern, Options { ignore_case: true, ..Options::CONNECTOR }).ok();
+    Box::new(move |name| regex.as_ref().is_some_and(|regex| regex.matches(name).unwrap_or(false)))
+}
+
+/// Tests whether a source's lists leave out a table. A list from a config provider proves nothing.
+pub(crate) fn leaves_out(source: &Config) -> impl Fn(&str) -> bool {
+    let [included, excluded] = [TABLES_KEY, EXCLUDED_TABLES_KEY].map(|key| {
+        let list = settings::list(source, key).filter(|list| !list.trim().is_empty() && !list.contains("${"));
+        let patterns = list.map(|list| split_list(list)).unwrap_or_default();
+        patterns.iter().map(|pattern| matcher(pattern)).collect::<Vec<_>>()
+    });
+
+    move |table| {
+        let is_included = included.is_empty() || included.iter().any(|matches| matches(table));
+        !is_included || excluded.iter().any(|matches| matches(table))
     }
 }
 
@@ -348,6 +387,15 @@ mod tests {
                 assert_eq!(selected(&again), [true; 6], "{again:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_pattern_of_the_web_ui_is_removed_with_its_table() {
+        let source = json!({ TABLES_KEY: r"(?-i:public\.orders),(?-i:public\.a\,b \(c\) ),(?-i:public\.Log)" });
+        let config = edited(source, json!({ "remove_tables": ["orders", "a,b (c) "] })).unwrap();
+
+        assert_eq!(config[TABLES_KEY], r"(?-i:public\.Log)");
+        assert_eq!(TABLES.map(leaves_out(&config)), TABLES.map(|table| table != "public.Log"));
     }
 
     #[test]

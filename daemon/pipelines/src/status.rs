@@ -6,26 +6,17 @@ use crate::{
     control::{Health, TaskReport},
     error::{ErrorKind, PipelineError, Result, or_absent},
     members::{Member, Members},
-    pause,
+    pause, table_summary,
     v1::{Mirror, Pipeline, PipelineConnector, Problem, VerificationSummary},
 };
 use levada_connect::facts::RunState;
 use levada_connector_api::{Activity, TableCondition, TableFault};
-use levada_reconciler::{CopyFreshness, MirrorFacts, TableState, TableStatus};
+use levada_reconciler::{CopyFreshness, MirrorFacts, TableState, TableStatus, UserAction};
 use levada_table_sync::consistency::Applied;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The healths from worst to best.
 const HEALTHS: [&str; 7] = ["FAILED", "STALLED", "STOPPED", "PAUSED", "DEGRADED", "STARTING", "HEALTHY"];
-/// The states of a table from worst to best.
-const STATES: [TableState; 6] = [
-    TableState::Dropped,
-    TableState::Stopped,
-    TableState::OutOfDate,
-    TableState::Copying,
-    TableState::Waiting,
-    TableState::Streaming,
-];
 
 /// Keeps the first failure of the reads for one status, so that a missing part is not taken for an empty one.
 #[derive(Default)]
@@ -52,11 +43,15 @@ pub(crate) async fn of_pipeline(cx: &Context, members: &Members, existing: &BTre
     paused.retain(|connector| pause::is_paused(cx, connector));
     for table in pipeline.tables.iter_mut().filter(|table| table.details.is_empty()) {
         match table.state {
+            TableState::Dropped if table.user_action.is_some() => {
+                table.details.push("the pipeline no longer reads it; its data in the target stays".to_owned());
+            }
             TableState::Dropped => {
-                table.details.push("it was dropped, renamed or left out; its data in the target stays".to_owned());
+                table.details.push("the source no longer finds it; its data in the target stays".to_owned());
             }
             TableState::Stopped if !paused.is_empty() => {
-                table.details.push(format!("a user has paused or stopped {}", paused.join(", ")));
+                let verb = if table.user_action.is_some() { "paused" } else { "paused or stopped" };
+                table.details.push(format!("a user has {verb} {}", paused.join(", ")));
             }
             _ => {}
         }
@@ -91,10 +86,7 @@ pub(crate) async fn of_mirror(cx: &Context, members: &Members) -> Mirror {
         age_ms: ages.into_iter().flatten().max(),
         slot_bytes: pipeline.slot_bytes,
         applied: cuts.map(|cuts| Applied { position: cuts.position, time_ms: cuts.time_ms }),
-        verification: cx.monitor.stored_verification(&sink).map(|report| VerificationSummary {
-            verdict: report.verdict.unwrap_or_default(),
-            finished_ms: report.finished_ms.unwrap_or_default(),
-        }),
+        verification: verification(cx, &sink),
         tables,
     }
 }
@@ -114,7 +106,7 @@ async fn observe(
         of_sinks.push(health(cx, &sink).await);
     }
 
-    let (mut facts, copies, activity) = source_facts(cx, &source, reads).await;
+    let SourceFacts { mut facts, mut copies, activity, topic_records } = source_facts(cx, &source, reads).await;
     facts.source_causes = causes_of(&of_source).map(|cause| cause.diagnostic.clone()).collect();
 
     let topics: Vec<_> = existing.iter().filter(|topic| members.has_topic(topic)).cloned().collect();
@@ -125,13 +117,14 @@ async fn observe(
         let mut found = tables_of(&facts, members, &topics, activity);
         found.retain(|table| table.topic.as_ref().is_none_or(|topic| members.is_read_by(&sink.name, topic)));
         for table in found {
-            merge(&mut tables, table);
+            table_summary::merge(&mut tables, table);
         }
     }
 
     // The tables that no sink reads show the source's side alone.
     let mut facts = MirrorFacts {
         is_running: is_running(cx, &source),
+        is_paused: is_only_paused(cx, &[&source]),
         offsets: facts.offsets,
         progress: facts.progress,
         changes: facts.changes,
@@ -143,13 +136,23 @@ async fn observe(
         tables.entry(table.table.clone()).or_insert(table);
     }
 
+    copies.retain(|copy| of_sinks.iter().any(|sink| sink.name == copy.sink));
+    table_summary::set_completeness(&mut tables, &copies);
+    if let Some(wiring) = members.wiring_of(&source) {
+        table_summary::mark_removed(&mut tables, &wiring.config);
+        if let Some(sent) = &topic_records {
+            table_summary::set_records(&mut tables, sent, wiring.may_route);
+        }
+    }
+
     let healths = || [&of_source].into_iter().chain(&of_sinks);
     let rank = |state: &str| HEALTHS.iter().position(|known| *known == state).unwrap_or(0);
     let states = healths().map(|health| health.state.as_str()).chain(reads.failure.is_some().then_some("STALLED"));
     let mut causes = causes::lines(&of_source, &of_sinks);
     causes.extend(reads.failure.as_ref().map(ToString::to_string));
 
-    let shown = |member: &Member| connector(cx, members, member, healths().find(|health| health.name == member.name));
+    let shown =
+        |member: &Member| connector(cx, members, member, &copies, healths().find(|health| health.name == member.name));
     let sinks: Vec<_> = members.sinks.iter().map(shown).collect();
     let is_retired = members.mirror.as_ref().is_some_and(|mirror| cx.monitor.facts(&mirror.sink()).is_retired());
     let slot = members.source.as_ref().and_then(|source| cx.databases().slot(&source.config));
@@ -176,7 +179,7 @@ async fn observe(
 /// The tables of a mirror for a decision. Their states do not depend on the healths, and no read may fail.
 pub(crate) async fn mirror_tables(cx: &Context, members: &Members, sink: &str) -> Result<Vec<TableStatus>> {
     let mut reads = Reads::default();
-    let (mut facts, copies, _) = source_facts(cx, &members.source_name(), &mut reads).await;
+    let SourceFacts { mut facts, copies, .. } = source_facts(cx, &members.source_name(), &mut reads).await;
     if let Some(cause) = reads.failure {
         return Err(PipelineError::conflict(format!("{cause}; try again")));
     }
@@ -185,10 +188,19 @@ pub(crate) async fn mirror_tables(cx: &Context, members: &Members, sink: &str) -
     Ok(facts.tables())
 }
 
-/// The source's part of the facts, without its causes. Also returns the freshness of its copies, and its activity.
-async fn source_facts(cx: &Context, source: &str, reads: &mut Reads) -> (MirrorFacts, Vec<CopyFreshness>, Activity) {
+/// What a source reports.
+struct SourceFacts {
+    /// Its part of the facts, without its causes.
+    facts: MirrorFacts,
+    copies: Vec<CopyFreshness>,
+    activity: Activity,
+    topic_records: Option<BTreeMap<String, u64>>,
+}
+
+async fn source_facts(cx: &Context, source: &str, reads: &mut Reads) -> SourceFacts {
     let view = cx.herder.view();
-    let TaskReport { progress, state } = reads.take(source, "progress", cx.control.first_task(source).await);
+    let TaskReport { progress, state, topic_records } =
+        reads.take(source, "progress", cx.control.first_task(source).await);
     let copies = reads.take(source, "freshness", cx.control.freshness(source).await);
 
     // Only a worker with the plugin reads offsets, and the source may run well on another one.
@@ -201,12 +213,18 @@ async fn source_facts(cx: &Context, source: &str, reads: &mut Reads) -> (MirrorF
         source_faults: cx.monitor.facts(source).faults,
         ..MirrorFacts::default()
     };
-    (facts, copies, state.activity)
+    SourceFacts { facts, copies, activity: state.activity, topic_records }
 }
 
 fn is_running(cx: &Context, connector: &str) -> bool {
     let view = cx.herder.view();
     view.contains(connector) && matches!(cx.monitor.facts(connector).run, RunState::Starting | RunState::Working)
+}
+
+/// Whether some of these connectors are paused, and the others run.
+fn is_only_paused(cx: &Context, connectors: &[&str]) -> bool {
+    let mut halted = connectors.iter().filter(|connector| !is_running(cx, connector)).peekable();
+    halted.peek().is_some() && halted.all(|connector| cx.monitor.facts(connector).run == RunState::Paused)
 }
 
 /// Replaces the sink's part of the `facts`, apart from its causes.
@@ -216,6 +234,7 @@ fn add_sink_facts(facts: &mut MirrorFacts, cx: &Context, members: &Members, sink
     let verdicts = cx.monitor.stored_verification(sink).into_iter().flat_map(|report| report.tables);
 
     facts.is_running = is_running(cx, &members.source_name()) && is_running(cx, sink);
+    facts.is_paused = is_only_paused(cx, &[&members.source_name(), sink]);
     facts.name_format = cx.databases().naming_keys().find_map(|key| view.setting(sink, key));
     facts.sink_faults = cx.monitor.facts(sink).faults;
     facts.lags = lags(cx, sink).unwrap_or_default();
@@ -253,11 +272,12 @@ fn tables_of(facts: &MirrorFacts, members: &Members, topics: &[String], activity
         let causes = facts.sink_causes.iter().filter(|cause| cause.topic.as_ref() == Some(topic));
         let is_stopped =
             |fault: &TableFault| fault.topic.as_ref() == Some(topic) && fault.condition == TableCondition::Stopped;
-        let flows = facts.is_running && !facts.sink_faults.iter().any(is_stopped);
+        let has_failed = facts.sink_faults.iter().any(is_stopped);
         TableStatus {
             table: topic.clone(),
             topic: Some(topic.clone()),
-            state: if flows { TableState::Streaming } else { TableState::Stopped },
+            state: if facts.is_running && !has_failed { TableState::Streaming } else { TableState::Stopped },
+            user_action: (facts.is_paused && !has_failed).then_some(UserAction::Paused),
             details: causes.map(ToString::to_string).collect(),
             lag: facts.lags.get(topic).copied(),
             ..TableStatus::default()
@@ -266,18 +286,24 @@ fn tables_of(facts: &MirrorFacts, members: &Members, topics: &[String], activity
     topics.iter().filter(|topic| !topic.starts_with("__")).map(of_topic).collect()
 }
 
-/// A table that several sinks read shows the one that is furthest behind.
-fn merge(tables: &mut BTreeMap<String, TableStatus>, table: TableStatus) {
-    let badness = |table: &TableStatus| (STATES.iter().rev().position(|state| *state == table.state), table.lag);
-    if tables.get(&table.table).is_none_or(|known| badness(&table) > badness(known)) {
-        tables.insert(table.table.clone(), table);
-    }
+fn verification(cx: &Context, sink: &str) -> Option<VerificationSummary> {
+    cx.monitor.stored_verification(sink).map(|report| VerificationSummary {
+        verdict: report.verdict.unwrap_or_default(),
+        finished_ms: report.finished_ms.unwrap_or_default(),
+    })
 }
 
-fn connector(cx: &Context, members: &Members, member: &Member, health: Option<&Health>) -> PipelineConnector {
+fn connector(
+    cx: &Context,
+    members: &Members,
+    member: &Member,
+    copies: &[CopyFreshness],
+    health: Option<&Health>,
+) -> PipelineConnector {
     let own_lag = |lags: BTreeMap<String, u64>| {
         lags.iter().filter(|(topic, _)| members.has_topic(topic)).map(|(_, lag)| lag).sum()
     };
+    let times = copies.iter().filter(|copy| copy.sink == member.name).map(|copy| copy.current_as_of_ms);
     PipelineConnector {
         name: member.name.clone(),
         class: member.config.get("connector.class").cloned().unwrap_or_default(),
@@ -285,6 +311,9 @@ fn connector(cx: &Context, members: &Members, member: &Member, health: Option<&H
         health: health.map(|health| health.state.clone()).unwrap_or_default(),
         lag: lags(cx, &member.name).map(own_lag),
         shared_with: member.shared_with.clone(),
+        current_as_of_ms: times.min().flatten(),
+        can_verify: Some(member.profile.can_verify),
+        verification: verification(cx, &member.name),
     }
 }
 

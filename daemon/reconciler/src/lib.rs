@@ -69,5 +69,5 @@ pub use report::{ChangedTable, OutdatedCopy};
 pub use sampling::Samples;
 pub use schedule::{Batch, Check, Schedule, Step};
 pub use signal::{Receipt, ResyncSignal};
-pub use status::{MirrorFacts, TableState, TableStatus};
+pub use status::{MirrorFacts, TableState, TableStatus, UserAction};
 pub use wall_clock::WallClock;

@@ -23,6 +23,10 @@ pub struct TableStatus {
     pub topic: Option<String>,
     /// What is happening to it.
     pub state: TableState,
+    /// The request that has caused that state. It is no state itself, because released clients reject an unknown one.
+    pub user_action: Option<UserAction>,
+    /// The records that the source has sent to its topic since the source's tasks have started.
+    pub records_sent: Option<u64>,
     /// Why it is stopped or out of date, and what else its users should know.
     pub details: Vec<String>,
     /// The rows that the source has read, while it copies the table.
@@ -39,6 +43,27 @@ pub struct TableStatus {
     pub verdict: Option<Verdict>,
     /// Whether its copy shows the applied position. `None` unless a running sink applies whole transactions.
     pub in_step: Option<bool>,
+}
+
+impl TableStatus {
+    /// Its state as users see it.
+    pub fn state_name(&self) -> &'static str {
+        match self.user_action {
+            Some(UserAction::Paused) => "paused",
+            Some(UserAction::Removed) => "removed",
+            None => self.state.name(),
+        }
+    }
+}
+
+/// How a user has ended the flow of a table's changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UserAction {
+    /// It is [`TableState::Stopped`] only because a connector is paused.
+    Paused,
+    /// It is [`TableState::Dropped`], and the source's configuration leaves it out.
+    Removed,
 }
 
 /// What is happening to a mirror's table.
@@ -79,6 +104,8 @@ impl TableState {
 pub struct MirrorFacts {
     /// Whether both can move records.
     pub is_running: bool,
+    /// Whether nothing but a pause keeps them from that.
+    pub is_paused: bool,
     /// The source's offsets.
     pub offsets: Vec<(SourcePartition, Option<SourceOffset>)>,
     /// The source's progress.
@@ -160,7 +187,8 @@ impl MirrorFacts {
             let unlisted: Vec<_> = unlisted.collect();
             let rows_read = reading().find(|item| item.name == *table).map(|item| item.rows.done);
             let lag = topic.and_then(|topic| self.lags.get(topic)).copied();
-            let verdict = names.iter().find_map(|name| self.verdicts.get(name)).copied();
+            let verdict =
+                names.iter().map(String::as_str).chain(topic).find_map(|name| self.verdicts.get(name)).copied();
             let freshness = self.freshness.get(*table);
             let is_reported = change.is_some_and(|change| !change.causes.is_empty());
             let uncompared = freshness.and_then(|copy| copy.cause.as_ref()).filter(|_| !is_reported);
@@ -178,10 +206,13 @@ impl MirrorFacts {
             let is_late =
                 |copy: &CopyFreshness| copy.waits_for.is_some() || (state == TableState::OutOfDate && copy.age_ms > 0);
             let remarks = change.into_iter().flat_map(|change| change.causes.iter().chain(&change.notices));
+            let is_paused = state == TableState::Stopped && self.is_paused && !is_stopped;
             TableStatus {
                 table: (*table).to_owned(),
                 topic: topic.map(str::to_owned),
                 state,
+                user_action: is_paused.then_some(UserAction::Paused),
+                records_sent: None,
                 details: of_source
                     .into_iter()
                     .chain(of_sink)

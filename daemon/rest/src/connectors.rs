@@ -93,7 +93,8 @@ fn created(rest: &RestState, headers: &HeaderMap, info: ConnectorDescription, fo
     let scheme = rest.advertised_url.split(':').next().unwrap_or("http");
     let base = host.map_or_else(|| rest.advertised_url.clone(), |host| format!("{scheme}://{host}"));
     let location = format!("{base}/connectors/{}", utf8_percent_encode(&info.name, SEGMENT));
-    (StatusCode::CREATED, [(header::LOCATION, location)], saved_with(rest, info, forecast)).into_response()
+    let advice = crate::findings::advice(rest, &info);
+    (StatusCode::CREATED, [(header::LOCATION, location)], advice, saved_with(rest, info, forecast)).into_response()
 }
 
 /// The configuration with the connector's name in it.

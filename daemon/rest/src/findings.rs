@@ -1,11 +1,16 @@
 //! The findings in the response to a stored configuration, and their dismissal.
 
-use super::{RestState, error::RestError, extract::Params, v1::FINDING_HEADER as HEADER};
+use super::{
+    RestState,
+    error::RestError,
+    extract::Params,
+    v1::{ADVICE_HEADER, FINDING_HEADER as HEADER},
+};
 use axum::{
     extract::State,
     http::{HeaderMap, HeaderValue, StatusCode},
 };
-use levada_connect::control::Cutover;
+use levada_connect::{control::Cutover, herder::ConnectorDescription};
 use levada_connector_api::Diagnostic;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
@@ -19,6 +24,17 @@ pub(crate) fn headers(rest: &RestState, name: &str, forecast: Vec<Diagnostic>) -
     found.extend(forecast.into_iter().map(|one| (name.to_owned(), one)));
     found.sort_by_key(|(_, one)| (std::cmp::Reverse(one.severity), !one.has_impact()));
     encode(found.iter().map(|(connector, one)| format!("{} in {connector}: {one}", one.id())))
+}
+
+/// The further header for a connector that was just created.
+pub(crate) fn advice(rest: &RestState, created: &ConnectorDescription) -> HeaderMap {
+    if created.kind != "source" {
+        return HeaderMap::new();
+    }
+
+    let advice = rest.pipelines.databases(&rest.herder).creation_advice(&created.config);
+    let value = advice.and_then(|advice| HeaderValue::from_str(advice).ok());
+    value.into_iter().map(|value| (ADVICE_HEADER, value)).collect()
 }
 
 fn encode(lines: impl Iterator<Item = String>) -> HeaderMap {

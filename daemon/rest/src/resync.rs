@@ -73,6 +73,7 @@ pub(crate) async fn dismiss(
     params: Params,
     OptionalJsonBody(body): OptionalJsonBody,
 ) -> Result<Json<Dismissal>> {
+    reject_sink(&rest, params.get(0))?;
     let request: Option<Dismissal> = body::typed(body.unwrap_or_default())?;
     Cutover::expire_checks(&rest.herder, params.get(0)).await?;
     let tables = rest.repairs.dismiss(params.get(0), &request.unwrap_or_default().tables).await?;
@@ -85,6 +86,7 @@ pub(crate) async fn start(
     params: Params,
     OptionalJsonBody(body): OptionalJsonBody,
 ) -> Result<(StatusCode, HeaderMap, Json<Resync>)> {
+    reject_sink(&rest, params.get(0))?;
     let request = body::typed::<Option<ResyncRequest>>(body.unwrap_or_default())?.unwrap_or_default();
     let headers = audit::dry_run(request.dry_run);
     let status = if request.dry_run { StatusCode::OK } else { StatusCode::ACCEPTED };
@@ -113,7 +115,22 @@ pub(crate) async fn cancel(
     query: Query,
 ) -> Result<(StatusCode, Json<Resync>)> {
     let (name, id) = (params.get(0), query.first("id"));
+    reject_sink(&rest, name)?;
     Ok((StatusCode::ACCEPTED, Json(rest.repairs.cancel_resync(name, id).ok_or_else(|| no_resync(&rest, name, id))?)))
+}
+
+/// Names the source to a user who has named its sink. The request is not passed on, because it would affect other sinks.
+fn reject_sink(rest: &RestState, name: &str) -> Result<()> {
+    let is_sink = rest.herder.view().describe(name).is_some_and(|connector| connector.kind == "sink");
+    let sources = if is_sink { rest.monitor.profiles.known_sources(name) } else { Vec::new() };
+    if sources.is_empty() {
+        return Ok(());
+    }
+
+    Err(RestError::bad_request(format!(
+        "Connector {name} is a sink, and a table is resynchronized for all sinks of its source. Name {} instead of {name}",
+        sources.join(" or ")
+    )))
 }
 
 fn no_resync(rest: &RestState, name: &str, id: Option<&str>) -> RestError {

@@ -2,7 +2,7 @@
 
 use super::{
     RestState,
-    auth::Role,
+    auth::{Caller, Role},
     body,
     error::RestError,
     extract::JsonBody,
@@ -36,8 +36,9 @@ pub(crate) async fn list(State(rest): State<RestState>) -> Result<Json<UserList>
 }
 
 /// `GET /v1/role`. Without authentication, every caller is an admin.
-pub(crate) async fn role(role: Option<Extension<Role>>) -> Json<CallerRole> {
-    Json(CallerRole { role: role.map_or(Role::Admin, |Extension(role)| role).name() })
+pub(crate) async fn role(caller: Option<Extension<Caller>>) -> Json<CallerRole> {
+    let (user, role) = caller.map(|Extension(caller)| (caller.name, caller.role)).unzip();
+    Json(CallerRole { role: role.unwrap_or(Role::Admin).name(), user })
 }
 
 /// `POST /v1/acls`.

@@ -164,7 +164,10 @@ pub(crate) async fn progress(State(rest): State<RestState>, params: Params) -> R
         })
         .collect();
     let lag_records = positions.map(|positions| positions.lag());
-    Ok(Json(ConnectorProgress { name: name.to_owned(), lag_records, tasks }))
+    let has_all_tasks =
+        !running.is_empty() && view.status(name).is_some_and(|status| status.tasks.len() == running.len());
+    let topic_records = has_all_tasks.then(|| levada_connect::history::topic_records(&running));
+    Ok(Json(ConnectorProgress { name: name.to_owned(), lag_records, tasks, topic_records }))
 }
 
 /// `GET /v1/connectors/{connector}/events`.

@@ -2,9 +2,9 @@
 
 use super::{
     CliError, complete, duration,
-    output::{Output, Table, painted, units},
+    output::{Output, Table, painted, say, units},
     records::Position,
-    remote::{Access, Rest, block_on, connectors_of, decode},
+    remote::{Access, Rest, block_on, connectors_of, decode, pipeline_of_source},
 };
 use clap::Args;
 use clap_complete::ArgValueCandidates;
@@ -21,13 +21,13 @@ const POLL: Duration = Duration::from_millis(500);
 /// `levada freshness`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
-  levada freshness lake
+  levada freshness shop
   levada freshness lake --until 2026-03-01
   levada freshness lake public.orders --until now --wait 10m
 
 With --until, the exit code is 0 if all tables are complete up to that time, and 4 if one is not.")]
 pub(super) struct FreshnessArgs {
-    /// Sink with a preset, its source, or a mirror
+    /// Pipeline, mirror, or sink with a preset
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub connector: String,
     /// Tables, as schema.table [default: all]
@@ -64,6 +64,14 @@ pub(super) fn run(arguments: &FreshnessArgs) -> Result<(), CliError> {
     }
     let names = copies.iter().map(|copy| copy.table.clone()).collect();
     Output { data: json!(copies), names, text: table.render(painted()) }.print(arguments.access.output)?;
+
+    // The list would otherwise pass for that of the whole pipeline.
+    let pipeline = block_on(pipeline_of_source(&rest, &arguments.connector)).unwrap_or_default();
+    for sink in pipeline.iter().flat_map(|pipeline| &pipeline.sinks) {
+        if !copies.is_empty() && copies.iter().all(|copy| copy.sink != sink.name) {
+            say(&format!("sink {} is not included: it has no preset, or none of these tables so far", sink.name));
+        }
+    }
 
     shortfall(&copies, arguments).map_or(Ok(()), |reason| Err(CliError::drift(reason)))
 }

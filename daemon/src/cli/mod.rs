@@ -47,6 +47,7 @@ mod top;
 mod topics;
 mod users;
 mod verify;
+mod verify_plan;
 mod why;
 
 use crate::connector_files::LoadError;

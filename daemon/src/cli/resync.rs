@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_millis(300);
 
 The exit code is 0 if all tables are resynchronized, 4 if a copy still differs, 2 for an invalid request, and 1 otherwise.")]
 pub(super) struct ResyncArgs {
-    /// CDC source connector, or mirror
+    /// Pipeline, mirror or CDC source connector
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub source: String,
     /// Tables, as schema.table or by their topics [default: all that `levada why` reports]

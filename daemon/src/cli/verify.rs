@@ -3,7 +3,8 @@
 use super::{
     CliError, complete,
     output::{self, Format, Output, Table, clean, painted, progress},
-    remote::{Access, Rest, block_on, connectors_of, decode},
+    remote::{Access, Rest, block_on, connectors_of, decode, pipeline_of_source},
+    verify_plan,
 };
 use clap::Args;
 use clap_complete::ArgValueCandidates;
@@ -12,6 +13,7 @@ use levada_env::{
     Instant,
     time::{self, Duration},
 };
+use levada_rest::v1::{ConnectorSummary, Pipeline};
 use levada_verify::{Completeness, Counts, Report, Request, RowReport, State, TableReport, Verdict};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -24,12 +26,13 @@ const LONG_PHASE: Duration = Duration::from_secs(5);
 /// `levada verify`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
-  levada verify orders-sink
+  levada verify shop
   levada verify orders-sink --table public.orders --repair
 
+For a pipeline, each sink is verified in turn, and the JSON is a list of reports.
 The exit code is 0 if all tables are equal, 4 if rows differ, and 1 if a table could not be compared.")]
 pub(super) struct VerifyArgs {
-    /// Sink connector, or mirror
+    /// Pipeline, mirror or sink connector
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub sink: String,
     /// Source or target table to compare; repeatable [default: all]
@@ -69,25 +72,106 @@ pub(super) struct VerifyArgs {
 /// Runs `levada verify`.
 pub(super) fn run(arguments: &VerifyArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
+    if let Some(pipeline) = block_on(pipeline_of_source(&rest, &arguments.sink))? {
+        return if arguments.cancel {
+            block_on(cancel_all(&rest, &pipeline))
+        } else {
+            verify_all(&rest, &pipeline, arguments)
+        };
+    }
+
     let mirror = block_on(connectors_of(&rest, &arguments.sink))?;
     let sink = mirror.map_or_else(|| arguments.sink.clone(), |mirror| mirror.sink());
-    let path = ["v1", "connectors", &sink, "verifications"];
     if arguments.cancel {
-        return block_on(async { Ok(rest.call(Method::DELETE, &path, &[], None).await.map(drop)?) });
+        return block_on(async { Ok(rest.call(Method::DELETE, &route(&sink), &[], None).await.map(drop)?) });
     }
-    let asks = arguments.repair && !arguments.yes && stdin().is_terminal() && stderr().is_terminal();
-    let request = Request {
+
+    let (data, report) = verify(&rest, &sink, request(arguments), arguments.yes)?;
+    conclude(data, report, arguments.repair, arguments.access.output)
+}
+
+fn route(sink: &str) -> [&str; 4] {
+    ["v1", "connectors", sink, "verifications"]
+}
+
+async fn cancel_all(rest: &Rest, pipeline: &Pipeline) -> Result<(), CliError> {
+    for sink in &pipeline.sinks {
+        if let Err(failure) = rest.call(Method::DELETE, &route(&sink.name), &[], None).await
+            && !failure.is_not_found()
+        {
+            return Err(failure.into());
+        }
+    }
+    Ok(())
+}
+
+/// Verifies one sink at a time, so that the source's database has the load of a single scan.
+fn verify_all(rest: &Rest, pipeline: &Pipeline, arguments: &VerifyArgs) -> Result<(), CliError> {
+    let format = arguments.access.output;
+    let connectors = block_on(async { Ok(rest.get(&["v1", "connectors"]).await?) })?;
+    let connectors: Vec<ConnectorSummary> = decode(&connectors)?;
+
+    let mut reports = Vec::new();
+    let mut names = Vec::new();
+    let mut failures = Vec::new();
+    for sink in &pipeline.sinks {
+        let name = &sink.name;
+        let topics = connectors.iter().find(|one| one.name == *name).map(|one| one.topics.as_slice());
+        let (data, report) =
+            match verify_plan::request_for(pipeline, sink, topics.unwrap_or_default(), request(arguments)) {
+                Ok(request) => verify(rest, name, request, arguments.yes)?,
+                Err(reason) => {
+                    output::say(&format!("sink {name} is not verified: {reason}"));
+                    continue;
+                }
+            };
+
+        if format == Format::Table {
+            let gap = if reports.is_empty() { "" } else { "\n" };
+            output::print(&format!("{gap}Sink {}\n{}", clean(name), text(&report)))?;
+        }
+        reports.push(data);
+        names.extend(unequal_tables(&report));
+
+        let is_cancelled = report.state == State::Cancelled;
+        failures.extend(outcome(report, arguments.repair).err().map(|error| (name, error)));
+        if is_cancelled {
+            break;
+        }
+    }
+
+    if reports.is_empty() {
+        return Err(CliError::runtime(format!("pipeline {} has no sink to verify", pipeline.name)));
+    }
+    Output { data: reports.into(), names, text: String::new() }.print(format)?;
+
+    // A difference has the highest exit code.
+    let Some(code) = failures.iter().map(|(_, error)| error.code).max() else { return Ok(()) };
+    let lines: Vec<_> = failures.iter().map(|(sink, error)| format!("{sink}: {}", error.message)).collect();
+    Err(CliError { code, message: lines.join("\n") })
+}
+
+fn request(arguments: &VerifyArgs) -> Request {
+    Request {
         tables: arguments.tables.clone(),
         source: arguments.source.clone(),
         ignore_columns: arguments.ignore_columns.clone(),
-        repair: arguments.repair && !asks,
+        repair: arguments.repair,
         max_deletes: arguments.max_deletes,
         show_values: arguments.show_values,
         rows_per_second: arguments.rows_per_second,
         timeout_ms: arguments.timeout,
         ..Request::default()
-    };
-    let (mut data, mut report) = block_on(follow(&rest, &path, &request))?;
+    }
+}
+
+/// Verifies a sink. At a terminal, a repair that is not confirmed yet first shows the differences, and asks.
+fn verify(rest: &Rest, sink: &str, mut request: Request, is_confirmed: bool) -> Result<(Json, Report), CliError> {
+    let path = route(sink);
+    let asks = request.repair && !is_confirmed && stdin().is_terminal() && stderr().is_terminal();
+    request.repair &= !asks;
+
+    let (mut data, mut report) = block_on(follow(rest, &path, &request))?;
     if asks && report.verdict == Some(Verdict::Different) {
         report.tables.iter().flat_map(details).for_each(|line| output::say(&line));
         let others = if report.other_sinks.is_empty() {
@@ -96,18 +180,23 @@ pub(super) fn run(arguments: &VerifyArgs) -> Result<(), CliError> {
             format!(", including {}", report.other_sinks.join(", "))
         };
         if output::confirm(&format!("Every consumer of the topics receives the repair's events{others}. Repair?"))? {
-            (data, report) = block_on(follow(&rest, &path, &Request { repair: true, ..request }))?;
+            (data, report) = block_on(follow(rest, &path, &Request { repair: true, ..request }))?;
         }
     }
-    conclude(data, report, arguments.repair, arguments.access.output)
+    Ok((data, report))
 }
 
 /// Prints the report of a run that has ended, and turns its verdict into the exit code.
 pub(super) fn conclude(data: Json, report: Report, has_repaired: bool, format: Format) -> Result<(), CliError> {
-    let names =
-        report.tables.iter().filter(|table| table.verdict != Verdict::Equal).map(|table| table.table.clone()).collect();
-    Output { data, names, text: text(&report) }.print(format)?;
+    Output { data, names: unequal_tables(&report), text: text(&report) }.print(format)?;
+    outcome(report, has_repaired)
+}
 
+fn unequal_tables(report: &Report) -> Vec<String> {
+    report.tables.iter().filter(|table| table.verdict != Verdict::Equal).map(|table| table.table.clone()).collect()
+}
+
+fn outcome(report: Report, has_repaired: bool) -> Result<(), CliError> {
     let mut differences = report.tables.iter().flat_map(|table| table.differences.keys());
     let is_repairable = differences.any(|kind| kind.is_about_stored_rows());
     let mut differing = report.tables.iter().filter(|table| table.verdict == Verdict::Different);

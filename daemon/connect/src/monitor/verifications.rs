@@ -161,7 +161,8 @@ fn finish(services: &Services, control: &Control, outcome: Result<Compared, Conn
         reasons.chain([&mut table.reason]).for_each(mask);
     }
     let (sink, statuses, request) = (&report.connector, &services.monitor.view().statuses, &control.request);
-    let is_partial = !request.tables.is_empty() || !request.ignore_columns.is_empty();
+    let omits_sources = request.source.is_some() && services.monitor.profiles.known_sources(sink).len() > 1;
+    let is_partial = omits_sources || !request.tables.is_empty() || !request.ignore_columns.is_empty();
     if control.is_cancelled() {
         report.state = State::Cancelled;
     } else if is_compared || !is_partial {

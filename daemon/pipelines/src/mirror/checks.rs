@@ -56,6 +56,7 @@ pub(super) async fn examine(cx: &Context, definition: &mut Definition) -> Result
         definition.source.entry(key).or_insert(value);
     }
     plan.connectors = definition.plan().connectors;
+    plan.advice = databases.creation_advice(&definition.source).map(str::to_owned);
     // The source's own message about an empty selection names keys that the user has not written.
     let is_empty = source.as_ref().is_ok_and(|source| source.tables.is_empty());
     let concern = Concern {

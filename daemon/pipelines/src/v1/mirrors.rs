@@ -79,6 +79,8 @@ pub struct MirrorPlan {
     pub target: String,
     /// Whether this mirror existed before the request.
     pub exists: bool,
+    /// What the developers of the source's database should know. Only the plan of a new mirror has it.
+    pub advice: Option<String>,
     /// The source and the sink.
     pub connectors: Vec<MirrorConnector>,
     /// The selected tables.

@@ -1,6 +1,6 @@
 //! Bodies of `/v1/pipelines` and `/v1/leftovers`.
 
-use super::{MirrorEffect, MirrorFinding, Problem};
+use super::{MirrorEffect, MirrorFinding, Problem, VerificationSummary};
 use levada_connector_api::Activity;
 use levada_reconciler::TableStatus;
 use serde::{Deserialize, Serialize};
@@ -70,6 +70,12 @@ pub struct PipelineConnector {
     pub lag: Option<u64>,
     /// The other pipelines whose topics a sink reads.
     pub shared_with: Vec<String>,
+    /// A sink's target has every change up to this time, in milliseconds since the epoch. `None` without evidence.
+    pub current_as_of_ms: Option<i64>,
+    /// Whether it can take part in a verification. Earlier releases do not report that.
+    pub can_verify: Option<bool>,
+    /// The result of a sink's last verification.
+    pub verification: Option<VerificationSummary>,
 }
 
 /// The response of `PUT /v1/pipelines/{pipeline}/pause` and of `PUT /v1/pipelines/{pipeline}/resume`.

@@ -15,6 +15,7 @@ pub(crate) use redaction::{
 };
 pub(crate) use role::Access;
 pub use role::Role;
+pub(crate) use users::Caller;
 pub use users::{RestUsers, Secret, UsersFile, UsersFileError, check_users_file, is_name, line_of, with_line};
 
 use super::{RestState, error::RestError};
@@ -33,7 +34,7 @@ pub(super) struct Peer(pub std::net::SocketAddr);
 
 /// A request extension with the result of checking its credentials. The server checks them before it reads the body.
 #[derive(Clone, Debug)]
-pub(crate) struct Authentication(Option<users::Caller>);
+pub(crate) struct Authentication(Option<Caller>);
 
 impl Authentication {
     pub(crate) async fn of(users: &RestUsers, headers: &HeaderMap) -> Self {
@@ -49,11 +50,7 @@ impl Authentication {
 }
 
 /// The request's user if it has the role `needed`, or else the response that rejects the request.
-pub(crate) async fn authorize(
-    users: &RestUsers,
-    needed: Role,
-    request: &mut Request,
-) -> Result<users::Caller, Response> {
+pub(crate) async fn authorize(users: &RestUsers, needed: Role, request: &mut Request) -> Result<Caller, Response> {
     let checked = request.extensions_mut().remove::<Authentication>();
     let credentials = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let user = match checked {
@@ -93,6 +90,7 @@ pub(crate) async fn guard<F: Future<Output = Response>>(
     };
     let change = is_change.then(|| audit::Change::new(&request, &user));
     request.extensions_mut().insert(user.role);
+    request.extensions_mut().insert(user);
 
     let response = respond(request).await;
     if let Some(change) = change {

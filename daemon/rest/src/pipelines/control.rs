@@ -24,7 +24,7 @@ use levada_verify::Report;
 use percent_encoding::{PercentEncode, utf8_percent_encode};
 use serde::{Deserialize as _, de::DeserializeOwned};
 use serde_json::{Value, json};
-use std::{error::Error, sync::Arc};
+use std::{collections::BTreeMap, error::Error, sync::Arc};
 use tower::ServiceExt as _;
 
 /// The largest response (invariant 9).
@@ -165,7 +165,8 @@ impl ConnectorControl for RoutedControl {
             // An older worker sends only the progress.
             let published = task.get("activity").and_then(|_| TaskState::deserialize(task).ok());
             let state = published.unwrap_or_else(|| state_of_progress(&progress));
-            Ok(TaskReport { progress, state })
+            let topic_records = BTreeMap::deserialize(&body["topic_records"]).ok();
+            Ok(TaskReport { progress, state, topic_records })
         })
     }
 

@@ -6,9 +6,12 @@ use levada_connector_api::{Activity, AppliedPosition, Config};
 use levada_pipelines::v1::{Problem, VerificationSummary};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// The response header that names one finding. Kafka Connect's response bodies have no member for them.
 pub const FINDING_HEADER: HeaderName = HeaderName::from_static("levada-finding");
+/// The response header with the advice for a new source, which no later response repeats.
+pub const ADVICE_HEADER: HeaderName = HeaderName::from_static("levada-advice");
 
 /// An element of `GET /v1/connectors`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -193,6 +196,8 @@ pub(crate) struct ConnectorProgress {
     pub(crate) name: String,
     pub(crate) lag_records: Option<u64>,
     pub(crate) tasks: Vec<TaskProgress>,
+    /// The records of each topic since the tasks have started. `None` unless all of them run on this worker.
+    pub(crate) topic_records: Option<BTreeMap<String, u64>>,
 }
 
 /// The progress of one task.

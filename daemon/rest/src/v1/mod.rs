@@ -13,8 +13,8 @@ mod worker;
 
 pub(crate) use connectors::TaskHealth;
 pub use connectors::{
-    ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLogs, ConnectorSummary,
-    Dismissal, FINDING_HEADER, LogLine, Reveals, SnapshotProgress,
+    ADVICE_HEADER, ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLogs,
+    ConnectorSummary, Dismissal, FINDING_HEADER, LogLine, Reveals, SnapshotProgress,
 };
 pub(crate) use connectors::{ConnectorMetrics, ConnectorProgress, SignalAccepted, TaskProgress};
 pub(crate) use dead_letters::ConnectorDeadLetters;
@@ -29,7 +29,7 @@ pub use levada_connect::{
     views::{OmittedTable, TableView},
 };
 pub use levada_pipelines::v1::*;
-pub use levada_reconciler::{ChangeLog, ChangedTable, CopyFreshness, Stage, TableState, TableStatus};
+pub use levada_reconciler::{ChangeLog, ChangedTable, CopyFreshness, Stage, TableState, TableStatus, UserAction};
 pub(crate) use log::{GroupDetails, GroupSummary, LagSeries, MovedOffsets, ProducedRecords};
 pub use views::PipelineSql;
 pub(crate) use worker::{CallerRole, RouteEntry};

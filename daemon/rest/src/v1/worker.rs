@@ -103,6 +103,8 @@ pub struct PluginChange {
 #[derive(Serialize)]
 pub(crate) struct CallerRole {
     pub(crate) role: &'static str,
+    /// `None` without authentication.
+    pub(crate) user: Option<String>,
 }
 
 /// `GET /v1/users`.

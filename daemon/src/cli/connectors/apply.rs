@@ -176,8 +176,11 @@ async fn post(
     if state != TargetState::Started {
         body["initial_state"] = json!(state_name(state).to_uppercase());
     }
-    rest.call(Method::POST, &["connectors"], query, Some(&body)).await?;
+    let advice = rest.create(query, &body).await?;
     say(&format!("{name} is created"));
+    if let Some(advice) = advice {
+        say(&format!("note: {advice}"));
+    }
     Ok(())
 }
 

@@ -127,6 +127,10 @@ async fn create(rest: &Rest, request: &MirrorRequest, arguments: &MirrorArgs) ->
     };
     let (plan, format) = (decode::<MirrorPlan>(&data)?, arguments.access.output);
     review::findings(&plan.findings)?;
+    if let Some(advice) = &plan.advice {
+        say(&format!("note: {advice}"));
+    }
+
     let MirrorPlan { name, source, target, .. } = &plan;
     let (tables, verb) =
         (counted(plan.tables.len(), "table", "tables"), if plan.exists { "exists" } else { "was created" });

@@ -1,8 +1,9 @@
 //! Displays the tables of a pipeline, and the labelled facts above them.
 
 use crate::cli::output::{Cell, Table, Tone, clean, painted, units};
-use levada_rest::v1::{TableState, TableStatus};
+use levada_rest::v1::{TableState, TableStatus, UserAction};
 use levada_verify::Verdict;
+use std::collections::BTreeMap;
 
 /// What a status lists without `--all`.
 const MAX_TABLES: usize = 20;
@@ -36,16 +37,20 @@ pub(in crate::cli) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Option
 
 /// The number of tables in each state, such as `1 stopped, 59 streaming`.
 pub(in crate::cli) fn states(tables: &[TableStatus]) -> String {
-    let counted = |state: TableState| {
-        let count = tables.iter().filter(|table| table.state == state).count();
-        (count > 0).then(|| format!("{count} {}", state.name()))
-    };
-    STATES.into_iter().filter_map(counted).collect::<Vec<_>>().join(", ")
+    let mut counts = BTreeMap::<_, usize>::new();
+    for table in tables {
+        *counts.entry((urgency(table), table.state_name())).or_default() += 1;
+    }
+    counts.iter().map(|((_, name), count)| format!("{count} {name}")).collect::<Vec<_>>().join(", ")
+}
+
+fn urgency(table: &TableStatus) -> (Option<usize>, Option<UserAction>) {
+    (STATES.iter().position(|state| *state == table.state), table.user_action)
 }
 
 /// The names of all `tables`, the most urgent first, and the text that lists them below the `lines`.
 pub(in crate::cli) fn status(lines: &[String], mut tables: Vec<TableStatus>, lists_all: bool) -> (Vec<String>, String) {
-    tables.sort_by_key(|table| STATES.iter().position(|state| *state == table.state));
+    tables.sort_by_key(urgency);
     let limit = if lists_all { usize::MAX } else { MAX_TABLES };
     let (shown, more) = tables.split_at(tables.len().min(limit));
 
@@ -59,7 +64,7 @@ fn rows(tables: &[TableStatus]) -> Table {
     let mut rows = Table::new(["TABLE", "STATE", "LAG", "AGE", "VERIFICATION", "DETAIL"]);
     for table in tables {
         let tone = match table.state {
-            TableState::Stopped => Tone::Bad,
+            TableState::Stopped if table.user_action.is_none() => Tone::Bad,
             TableState::OutOfDate => Tone::of_state("DEGRADED"),
             _ => Tone::default(),
         };
@@ -68,7 +73,7 @@ fn rows(tables: &[TableStatus]) -> Table {
         let cause = table.details.first().filter(|_| table.state == TableState::OutOfDate);
         rows.row([
             table.table.clone().into(),
-            Cell::toned(table.state.name(), tone),
+            Cell::toned(table.state_name(), tone),
             number(table.lag),
             age(table.age_ms).into(),
             table.verdict.map_or("-", Verdict::name).into(),

@@ -12,7 +12,7 @@ pub(super) use access::{Access, Server};
 pub(super) use body::decode;
 pub(super) use contexts::{ContextArgs, run as run_context};
 pub(super) use kafka::{Kafka, TIMEOUT, check};
-pub(super) use mirrors::connectors_of;
+pub(super) use mirrors::{connectors_of, pipeline_of_source};
 pub(super) use rest::{Rest, RestFailure};
 pub(super) use target::Target;
 

@@ -3,6 +3,7 @@
 use super::Target;
 use crate::cli::CliError;
 use levada_env::time::{self, Duration, Instant};
+use levada_rest::v1::ADVICE_HEADER;
 use levada_tls::distrustful_client_config;
 use reqwest::{
     Client, Method, Response, StatusCode, Url,
@@ -162,6 +163,14 @@ impl Rest {
     ) -> Result<Json> {
         let response = self.send(method, path, query, body).await?;
         self.json(response).await
+    }
+
+    /// Creates a connector, and returns the node's advice for it.
+    pub(in crate::cli) async fn create(&self, query: &[(&str, &str)], body: &Json) -> Result<Option<String>> {
+        let response = self.send(Method::POST, &["connectors"], query, Some(body)).await?;
+        let advice = response.headers().get(ADVICE_HEADER).and_then(|advice| advice.to_str().ok()).map(str::to_owned);
+        self.json(response).await?;
+        Ok(advice)
     }
 
     /// Changes a connector that still has `tag`. Only its owner can do that, so this waits while the connector moves.

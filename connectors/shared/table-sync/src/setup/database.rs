@@ -46,6 +46,10 @@ pub trait SourceDatabase: Endpoint {
     fn keyless_cost(&self) -> Option<&'static str> {
         None
     }
+    /// What the database's developers should learn once, when a source is created. It is about no present state.
+    fn creation_advice(&self) -> Option<&'static str> {
+        None
+    }
     /// Describes the database. Nothing is changed, and no table is read.
     fn survey(&self, config: &Config) -> Result<SourceSurvey>;
     /// Its side of a cutover, if it supports one.

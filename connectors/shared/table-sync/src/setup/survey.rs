@@ -60,6 +60,24 @@ pub struct SourceTable {
     pub description: Description,
     /// The collation of the columns that declare none, in PostgreSQL.
     pub default_collation: Option<String>,
+    /// How the source's publication has it, in PostgreSQL.
+    pub membership: Membership,
+}
+
+/// How a table belongs to a publication.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Membership {
+    /// It is not published.
+    Absent,
+    /// It was added by name, and the source may alter the publication.
+    Managed,
+    /// It is published with all tables of the database, of its schema or of its parent.
+    Implied,
+    /// It was added by name, and only a user can remove it.
+    #[default]
+    #[serde(other)]
+    Listed,
 }
 
 /// The database of a source.

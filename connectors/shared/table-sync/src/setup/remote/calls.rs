@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub struct DatabaseTraits {
     pub(super) has_schemas: bool,
+    pub(super) creation_advice: Option<String>,
     pub(super) has_slot: bool,
     pub(super) gauge: String,
     pub(super) naming_keys: Vec<String>,

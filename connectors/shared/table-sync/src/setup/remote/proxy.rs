@@ -102,6 +102,10 @@ impl SourceDatabase for RemoteDatabase {
         self.traits.has_schemas
     }
 
+    fn creation_advice(&self) -> Option<&'static str> {
+        self.traits.creation_advice.as_deref()
+    }
+
     fn defaults(&self, _mirror: &str, _target: &str) -> Config {
         Config::new()
     }

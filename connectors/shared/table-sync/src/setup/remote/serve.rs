@@ -23,6 +23,7 @@ fn traits(database: &dyn SourceDatabase) -> DatabaseTraits {
     let slot = database.slot();
     DatabaseTraits {
         has_schemas: database.has_schemas(),
+        creation_advice: database.creation_advice().map(str::to_owned),
         has_slot: slot.is_some(),
         gauge: slot.map(SourceSlot::gauge).unwrap_or_default().to_owned(),
         naming_keys: slot.into_iter().flat_map(SourceSlot::naming_keys).map(|key| (*key).to_owned()).collect(),

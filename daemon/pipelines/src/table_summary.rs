@@ -1,0 +1,98 @@
+//! Combines what a pipeline's source and each of its sinks report about a table. Pure.
+
+use crate::selection;
+use levada_connector_api::Config;
+use levada_reconciler::{CopyFreshness, TableState, TableStatus, UserAction};
+use std::{cell::LazyCell, collections::BTreeMap};
+
+/// The states of a table from best to worst.
+const STATES: [TableState; 6] = [
+    TableState::Streaming,
+    TableState::Waiting,
+    TableState::Copying,
+    TableState::OutOfDate,
+    TableState::Stopped,
+    TableState::Dropped,
+];
+
+/// The tables by name.
+pub(crate) type Tables = BTreeMap<String, TableStatus>;
+
+/// A table that several sinks read shows the worst of each figure.
+pub(crate) fn merge(tables: &mut Tables, table: TableStatus) {
+    let Some(known) = tables.get_mut(&table.table) else {
+        tables.insert(table.table.clone(), table);
+        return;
+    };
+
+    let badness = |table: &TableStatus| {
+        (STATES.iter().position(|state| *state == table.state), table.user_action.is_none(), table.lag)
+    };
+    let lag = known.lag.max(table.lag);
+    let age_ms = known.age_ms.max(table.age_ms);
+    let verdict = known.verdict.max(table.verdict);
+
+    let worst = if badness(&table) > badness(known) { table } else { std::mem::take(known) };
+    *known = TableStatus { lag, age_ms, verdict, ..worst };
+}
+
+/// A table is complete only as far as each of its `copies` is.
+pub(crate) fn set_completeness(tables: &mut Tables, copies: &[CopyFreshness]) {
+    let mut oldest = BTreeMap::new();
+    for copy in copies {
+        let time = oldest.entry(&copy.table).or_insert(copy.current_as_of_ms);
+        *time = copy.current_as_of_ms.min(*time);
+    }
+
+    for (name, table) in tables {
+        table.current_as_of_ms = oldest.get(name).copied().flatten();
+    }
+}
+
+/// `sent` has the records by topic. If the source `may_route`, a table's records can be in any of them.
+pub(crate) fn set_records(tables: &mut Tables, sent: &BTreeMap<String, u64>, may_route: bool) {
+    for table in tables.values_mut() {
+        let topic = table.topic.as_ref().filter(|topic| !may_route || **topic == table.table);
+        table.records_sent = topic.map(|topic| sent.get(topic).copied().unwrap_or(0));
+    }
+}
+
+/// A source's offsets do not distinguish a table that a user has removed from one that was dropped.
+pub(crate) fn mark_removed(tables: &mut Tables, source: &Config) {
+    let is_left_out = LazyCell::new(|| selection::leaves_out(source));
+    for table in tables.values_mut() {
+        if table.state == TableState::Dropped && (*is_left_out)(&table.table) {
+            table.user_action = Some(UserAction::Removed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_verify::Verdict;
+
+    #[test]
+    fn no_sink_hides_what_another_one_lacks() {
+        let failed = TableStatus { table: "t".to_owned(), state: TableState::Stopped, ..TableStatus::default() };
+        let paused = TableStatus {
+            user_action: Some(UserAction::Paused),
+            lag: Some(9),
+            verdict: Some(Verdict::Different),
+            ..failed.clone()
+        };
+
+        let mut tables = Tables::new();
+        merge(&mut tables, paused);
+        merge(&mut tables, failed);
+        assert_eq!(tables["t"].state_name(), "stopped");
+        assert_eq!(tables["t"].lag, Some(9));
+        assert_eq!(tables["t"].verdict, Some(Verdict::Different));
+
+        let copy = |time| CopyFreshness { table: "t".to_owned(), current_as_of_ms: time, ..CopyFreshness::default() };
+        for slowest in [Some(3), None] {
+            set_completeness(&mut tables, &[Some(7), slowest, Some(5)].map(copy));
+            assert_eq!(tables["t"].current_as_of_ms, slowest);
+        }
+    }
+}
