@@ -1,4 +1,5 @@
 // The REST API, relative to where the page came from.
+import { advise } from "./advice.js";
 
 export const base = new URL("..", document.baseURI);
 
@@ -23,6 +24,8 @@ async function send(method, to, { body, signal, version }) {
     error.status = response.status;
     throw error;
   }
+  advise(response.headers.get("Levada-Advice"));
+
   // A proxy that compresses a response marks its tag as weak.
   return { text, version: response.headers.get("ETag")?.replace(/^W\//, "") };
 }

@@ -1,5 +1,5 @@
 // A small chart of one number over time.
-import { h, time } from "./dom.js";
+import { clock, h, time } from "./dom.js";
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -43,6 +43,6 @@ export function chart(title, timestamps, values, show, kind = "") {
     if (at >= 0 && values[at] !== null) readout.textContent = `${time(timestamps[at])}: ${show(values[at])}`;
   });
   picture.addEventListener("pointerleave", () => { readout.textContent = `max ${show(most)}`; });
-  const axis = h("div.axis", {}, h("span", {}, time(from).slice(0, -4)), readout, h("span", {}, "now"));
+  const axis = h("div.axis", {}, h("span", {}, clock(from)), readout, h("span", {}, "now"));
   return h("section.card", {}, head, h("div.pad", {}, picture, axis));
 }

@@ -105,6 +105,9 @@ export function time(timestamp) {
   return at.toDateString() === new Date().toDateString() ? `${clock}.${pad(at.getMilliseconds(), 3)}` : `${day} ${clock}`;
 }
 
+/** As `time`, to the second. */
+export const clock = timestamp => time(timestamp).replace(/\.\d+$/, "");
+
 export const state = (name, kind, title) => h(`span.state${kind ? `.${kind}` : ""}`, { title }, name);
 
 /** A table with a heading row; columns are [text, class]. */

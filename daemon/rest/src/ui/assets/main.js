@@ -11,6 +11,7 @@ const views = {
   pipelines: () => import("./pipelines.js"),
   "new-mirror": () => import("./new-mirror.js"),
   pipeline: () => import("./pipeline.js"),
+  "add-target": () => import("./add-target.js"),
   flow: () => import("./flow.js"),
   topics: () => import("./topics.js"),
   topic: () => import("./topic.js"),
@@ -22,11 +23,14 @@ const views = {
   users: () => import("./users.js"),
 };
 const sections = { connector: "connectors", new: "connectors", pipeline: "pipelines", "new-pipeline": "pipelines",
-  "new-mirror": "pipelines", topic: "topics", group: "groups" };
+  "new-mirror": "pipelines", "add-target": "pipelines", topic: "topics", group: "groups" };
 const main = document.getElementById("main");
 let life = new Life();
 // If the role is unknown, every action is offered and the server decides.
-const role = get("/v1/role").then(({ role }) => role, () => "admin").then(role => { document.documentElement.dataset.role = role; });
+const role = get("/v1/role").catch(() => ({ role: "admin" })).then(({ role, user }) => {
+  document.documentElement.dataset.role = role;
+  if (user) fill(document.getElementById("user"), "Signed in as ", h("strong", {}, user), ` (${role})`);
+});
 
 /** A part of an address; one that was typed with a bare % is taken as it is. */
 function decoded(part) {

@@ -1,7 +1,6 @@
 // What only the page of a mirror has: its figures and migrations, its patterns, and the limit of a resynchronization.
-import { ago, ask, bytes, count, counted, duration, field, fill, h, rate, say, short, toast } from "./dom.js";
+import { ago, ask, bytes, count, counted, duration, field, fill, h, say, toast } from "./dom.js";
 import { get, patch, path, post } from "./api.js";
-import { chart } from "./chart.js";
 import { settingsFields } from "./mirror-form.js";
 import { reviewEdit } from "./pipeline-dialogs.js";
 
@@ -59,19 +58,15 @@ export function mirrorParts(pipeline, life, button) {
   // The pipeline has another name if a connector has the mirror's.
   const name = (pipeline.source ?? pipeline.sinks[0]).name.replace(/-(source|sink)$/, "");
   const at = path`/v1/mirrors/${name}`;
-  const sink = path`/v1/connectors/${name}-sink`;
   let database = null;
   let estimates = new Map();
 
   const figures = h("dl.figures");
-  const charts = h("div.contents");
   const migrations = h("ul.migrations", { tabindex: "0", "aria-label": "Recent migrations" });
   life.watch(async signal => {
-    const [mirror, metrics, recent] = await Promise.all([at, `${sink}/metrics`, `${at}/migrations`].map(to => optional(to, signal)));
-    const { timestamps = [], lag = [], records_per_second: written = [] } = metrics ?? {};
+    const [mirror, recent] = await Promise.all([at, `${at}/migrations`].map(to => optional(to, signal)));
 
     if (mirror) fill(figures, figuresOf(mirror, database));
-    fill(charts, chart("Lag in offsets", timestamps, lag, short), chart("Records written per second", timestamps, written, rate));
     if (recent) fill(migrations, recent.length ? recent.map(migrationItem) : h("li.empty", {}, "No migration has been recorded."));
   });
 
@@ -83,10 +78,10 @@ export function mirrorParts(pipeline, life, button) {
     }, 15000);
   }
 
-  const verify = () => post(`${sink}/verifications`, { source: `${name}-source` }).then(() => toast("The verification has started"));
   return {
-    buttons: [button("admin", "Verify", verify), button("admin", "Settings…", () => editSettings(name))],
-    elements: [figures, h("div.cards", {}, charts, h("section.card", {}, h("header", {}, h("h2", {}, "Recent migrations")), migrations))],
+    buttons: button("admin", "Settings…", () => editSettings(name)),
+    figures,
+    migrations: h("section.card.gap", {}, h("header", {}, h("h2", {}, "Recent migrations")), migrations),
     estimateOf: table => estimates.get(table),
     resync: (table, maxDeletes) => resyncTable(name, table, { rows: estimates.get(table), maxDeletes }),
   };

@@ -1,4 +1,5 @@
 // The view that creates a mirror: the two databases, the checks, and a picker for the tables.
+import { advise } from "./advice.js";
 import { ask, counted, field, fill, h, heading } from "./dom.js";
 import { post } from "./api.js";
 import { curlCommands } from "./commands.js";
@@ -75,7 +76,10 @@ export function show({ main }) {
   async function start() {
     const plan = await send(picker.pattern(), true), filled = plan.tables.filter(one => one.target_has_rows);
     if (!report(plan) || (filled.length && !await confirmAdoption(filled))) return;
-    location.hash = `#/mirror/${encodeURIComponent((await send(picker.pattern(), false)).name)}`;
+
+    const created = await send(picker.pattern(), false);
+    advise(created.advice);
+    location.hash = `#/mirror/${encodeURIComponent(created.name)}`;
   }
   async function run(action) {
     check.disabled = create.disabled = true;

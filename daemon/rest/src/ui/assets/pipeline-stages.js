@@ -1,6 +1,6 @@
 // The cards of a pipeline's source, its topics and its sinks.
 import { path, query } from "./api.js";
-import { bytes, counted, fill, h, rows, say, short } from "./dom.js";
+import { bytes, clock, counted, fill, h, rows, say, short } from "./dom.js";
 import { badge } from "./health.js";
 import { progressText, setBar } from "./snapshot.js";
 
@@ -13,7 +13,7 @@ export const addressOf = connector => connector.address || connector.class;
 function connectorCard({ name, title }) {
   const health = h("span");
   const address = h("div.mono");
-  const about = h("div.soft");
+  const about = h("p.finding.soft");
   const bar = h("progress", { max: "100", hidden: true, "aria-label": "Snapshot progress" });
 
   return {
@@ -22,7 +22,7 @@ function connectorCard({ name, title }) {
     update({ connector, facts, progress }) {
       fill(health, badge(connector.health));
       say(address, addressOf(connector));
-      say(about, facts.filter(Boolean).join(" · "));
+      say(about, facts.filter(Boolean).join("\n"));
       bar.hidden = !progress;
       if (progress) setBar(bar, progress.percent);
     },
@@ -49,14 +49,18 @@ function commonStart([first = "", ...others]) {
 }
 
 /** `update` takes the pipeline, and the progress of its source's snapshot if one is running. */
-export function stages() {
+export function stages(describeVerification) {
   const element = h("div.milestones");
 
   function update({ source, topics, sinks, slot_bytes: slotBytes }, progress) {
     const stage = (title, connector, facts, more) => ({ title, name: connector.name, connector, facts, ...more });
     const ofSource = [progress && progressText(progress), slotBytes !== null && `${bytes(slotBytes)} of WAL in the slot`];
-    const ofSink = ({ lag, shared_with: shared }) =>
-      [lag !== null && `Lag: ${counted(lag, "offset", short)}`, shared.length > 0 && `shared with ${shared.join(", ")}`];
+    const ofSink = sink => [
+      sink.current_as_of_ms && `Complete until ${clock(sink.current_as_of_ms)}`,
+      sink.lag !== null && `Lag: ${counted(sink.lag, "offset", short)}`,
+      describeVerification(sink),
+      sink.shared_with.length > 0 && `Shared with ${sink.shared_with.join(", ")}`,
+    ];
 
     const all = [
       source && stage("Source", source, ofSource, { progress }),

@@ -1,31 +1,56 @@
 // A pipeline's tables, the most urgent first, with a search and a filter by state.
-import { count, duration, fill, h, rows, say, short, state, table } from "./dom.js";
+import { clock, count, counted, duration, fill, h, rows, say, short, state, table } from "./dom.js";
 
-const STATES = ["stopped", "out_of_date", "copying", "waiting", "streaming", "dropped"];
+const STATES = ["stopped", "out_of_date", "paused", "copying", "waiting", "streaming", "dropped", "removed"];
 const KINDS = { streaming: "good", out_of_date: "warn", stopped: "bad", equal: "good", different: "bad" };
 /** The rows that are shown until the user asks for all. */
 const MAX_ROWS = 50;
 
 const words = name => name.charAt(0).toUpperCase() + name.slice(1).replaceAll("_", " ");
 const label = name => state(words(name), KINDS[name]);
+const stateOf = one => one.user_action ?? one.state;
 
-/** Only a source with tables has ages, verifications and resynchronizations, and only a mirror has estimates. */
+const COUNTS = "Changes are the records sent since the source last started, including the rows of a snapshot.";
+const TIMES = " A table is complete until a time if each target with a preset has all of its earlier changes.";
+
+/** One sentence that says up to when the targets have the data. It is empty if that is known of no table. */
+export function completeness({ tables, sinks }) {
+  const read = tables.filter(one => one.state !== "dropped");
+  const complete = read.filter(one => one.current_as_of_ms !== null);
+  if (!complete.length) return "";
+  if (complete.length < read.length) return `Not known to be complete: ${count(read.length - complete.length)} of ${count(read.length)} tables.`;
+
+  const oldest = complete.reduce((a, b) => a.current_as_of_ms <= b.current_as_of_ms ? a : b);
+  const known = sinks.filter(sink => sink.current_as_of_ms).map(sink => sink.name);
+  const where = known.length > 0 && known.length < sinks.length ? ` in ${known.join(", ")}` : "";
+  const subject = read.length === 1 ? "The table is" : `All ${counted(read.length, "table")} are`;
+  return `${subject} complete${where} until ${clock(oldest.current_as_of_ms)}, ${duration(oldest.age_ms)} ago.`;
+}
+
+/** Only a source with tables has times, verifications and resynchronizations, and only a mirror has estimates. */
 const columnsOf = ({ hasTables, estimateOf }) => [
-  [hasTables ? "Table" : "Topic"], ["State"], estimateOf && ["Estimated rows", "num"], ["Lag", "num"],
-  hasTables && ["Age", "num"], hasTables && ["Last verification"], ["Details"], hasTables && ["Actions", "admin"],
+  [hasTables ? "Table" : "Topic"], ["State"], estimateOf && ["Estimated rows", "num"], ["Changes", "num"], ["Lag", "num"],
+  hasTables && ["Complete until", "num"], hasTables && ["Last verification"], ["Details"], hasTables && ["Actions", "admin"],
 ].filter(Boolean);
 
+/** A long list is updated every few seconds, so a cell keeps its label while that is right. */
+function setLabel(cell, name) {
+  if (cell.textContent !== (name ? words(name) : "–")) fill(cell, name ? label(name) : "–");
+}
+
 function tableRow(name, { button, resync, hasTables, estimateOf }) {
-  const shown = h("td.near"), size = h("td.num"), lag = h("td.num"), age = h("td.num"), verdict = h("td.near"), details = h("span.clip");
+  const [size, changes, lag, until] = [h("td.num"), h("td.num"), h("td.num"), h("td.num")];
+  const shown = h("td.near"), verdict = h("td.near"), details = h("span.clip");
   const action = button("link", "Resynchronize…", () => resync(name));
-  const element = h("tr", {}, h("td.name", {}, name), shown, estimateOf && size, lag,
-    hasTables && [age, verdict], h("td.soft.remarks", {}, details), hasTables && h("td.admin", {}, action));
+  const element = h("tr", {}, h("td.name", {}, name), shown, estimateOf && size, changes, lag,
+    hasTables && [until, verdict], h("td.soft.remarks", {}, details), hasTables && h("td.admin", {}, action));
   return { element, update(now) {
-    fill(shown, label(now.state));
+    setLabel(shown, stateOf(now));
     say(size, now.rows_read === null ? count(estimateOf?.(name)) : `${count(now.rows_read)} read`);
+    say(changes, short(now.records_sent));
     say(lag, short(now.lag));
-    say(age, duration(now.age_ms));
-    fill(verdict, now.verdict ? label(now.verdict) : "–");
+    say(until, clock(now.current_as_of_ms));
+    setLabel(verdict, now.verdict);
     details.title = now.details.map(text => text.replace(/^task \d+: /, "")).join("; ") || (now.waits_for ? `waits for the ${now.waits_for}` : "");
     details.title ||= now.in_step === false ? "out of step" : "";
     details.title ||= !estimateOf && now.rows_read !== null ? `${count(now.rows_read)} rows read` : "";
@@ -34,11 +59,15 @@ function tableRow(name, { button, resync, hasTables, estimateOf }) {
   } };
 }
 
+/** Within a state, the tables that are not known to be complete come first. */
+const urgency = one => 2 * STATES.indexOf(stateOf(one)) + (one.current_as_of_ms ? 1 : 0);
+
 export function tablesCard(actions) {
   let tables = [], chosen = "all", limit = MAX_ROWS;
   const body = h("tbody"), filters = h("div.row", { role: "group", "aria-label": "Filter by state" }), none = h("p.empty", { hidden: true });
   const find = h("input", { type: "search", size: "24", placeholder: "Find a table", "aria-label": "Find a table", oninput: draw });
-  const all = h("button", { type: "button", onclick: () => { limit = Infinity; draw(); } }), end = h("div.pad", { hidden: true }, all);
+  const all = h("button", { type: "button", onclick: () => { limit = Infinity; draw(); } });
+  const end = h("div.pad.row", {}, all, h("p.soft.small", {}, COUNTS, actions.hasTables && TIMES));
 
   function filter({ name }) {
     const element = h("button", { type: "button", onclick: () => { chosen = name; draw(); } });
@@ -49,21 +78,21 @@ export function tablesCard(actions) {
   }
 
   function draw() {
-    const inState = name => tables.filter(one => name === "all" || one.state === name), wanted = find.value.trim().toLowerCase();
+    const inState = name => tables.filter(one => name === "all" || stateOf(one) === name), wanted = find.value.trim().toLowerCase();
     const sizes = ["all", ...STATES].map(name => ({ name, size: inState(name).length }));
     rows(filters, sizes.filter(({ name, size }) => size || name === chosen), ({ name }) => name, filter);
     const found = inState(chosen).filter(one => one.table.toLowerCase().includes(wanted));
     rows(body, found.slice(0, limit), one => one.table, one => tableRow(one.table, actions));
     say(all, `Show all ${count(found.length)}`);
     say(none, tables.length ? "No table matches." : "The source has not reported its tables yet.");
-    end.hidden = found.length <= limit;
+    all.hidden = found.length <= limit;
     none.hidden = found.length > 0;
   }
 
   return {
-    element: h("section.card", {}, h("header", {}, h("h2", {}, "Tables"), filters, h("span.grow"), find), table("Tables", columnsOf(actions), body), none, end),
+    element: h("section.card.tables", {}, h("header", {}, h("h2", {}, "Tables"), filters, h("span.grow"), find), table("Tables", columnsOf(actions), body), none, end),
     update(now) {
-      tables = [...now].sort((a, b) => STATES.indexOf(a.state) - STATES.indexOf(b.state));
+      tables = [...now].sort((a, b) => urgency(a) - urgency(b));
       draw();
     },
   };

@@ -1,14 +1,16 @@
 // One pipeline of any kind: its problems first, and then its connectors, its tables and its query.
 import { get, isAdmin, path, put } from "./api.js";
 import { curlCommands } from "./commands.js";
-import { fill, h, toast, withCode } from "./dom.js";
+import { fill, h, say, toast, withCode } from "./dom.js";
 import { badge } from "./health.js";
 import { mirrorParts } from "./mirror.js";
+import { pipelineCharts } from "./pipeline-charts.js";
 import { removePipeline } from "./pipeline-dialogs.js";
 import { editPipeline } from "./pipeline-edit.js";
 import { notesSection, problemsSection } from "./pipeline-problems.js";
 import { stages } from "./pipeline-stages.js";
-import { tablesCard } from "./pipeline-tables.js";
+import { completeness, tablesCard } from "./pipeline-tables.js";
+import { verifiableSinks, verifications } from "./pipeline-verify.js";
 import { confirmResync, resyncText } from "./resync.js";
 import { viewsCard } from "./views.js";
 
@@ -60,7 +62,11 @@ export async function show({ main, life, parts: [wanted] }) {
   const problems = problemsSection({ button, resync: hasTables && resync });
   const tables = tablesCard({ button, resync, hasTables, estimateOf: mirror?.estimateOf });
   const findings = notesSection(() => refresh());
-  const cards = stages();
+  const runs = verifications();
+  const cards = stages(runs.describe);
+  const verify = button("admin", "Verify", () => runs.start(pipeline));
+  const addTarget = h("a.button.admin", { href: path`#/add-target/${name}` }, "Add a target");
+  const summary = h("p.lead");
   const pause = button("operate", "Pause", () => put(`${at}/pause`));
   const resume = button("main.operate", "Resume", () => put(`${at}/resume`));
   const health = h("span");
@@ -68,14 +74,19 @@ export async function show({ main, life, parts: [wanted] }) {
 
   fill(main,
     h("div.head", {},
-      h("div.grow", {}, h("div.crumb", {}, h("a", { href: "#/pipelines" }, "Pipelines")), h("div.row", {}, h("h1", {}, name), health)),
-      h("div.row", {}, resume, pause, mirror?.buttons,
+      h("div.grow", {},
+        h("div.crumb", {}, h("a", { href: "#/pipelines" }, "Pipelines")), h("div.row", {}, h("h1", {}, name), health), summary),
+      h("div.row", {}, resume, pause, verify, addTarget, mirror?.buttons,
         button("admin", "Edit…", () => editPipeline(pipeline)), button("danger.admin", "Remove…", remove))),
-    problems.element, notice, cards.element, mirror?.elements, tables.element, findings.element,
+    problems.element, notice, cards.element, mirror?.figures, pipelineCharts(() => pipeline, life),
+    tables.element, mirror?.migrations, findings.element,
     viewsCard(name, at, life), commandsSection(() => pipeline));
 
   function draw(progress, run) {
     fill(health, badge(pipeline.health));
+    say(summary, completeness(pipeline));
+    verify.hidden = !verifiableSinks(pipeline).length;
+    addTarget.hidden = !pipeline.source;
     pause.hidden = pipeline.sinks.every(isHalted);
     resume.hidden = !connectorsOf(pipeline).some(isHalted);
 
@@ -89,6 +100,8 @@ export async function show({ main, life, parts: [wanted] }) {
 
   draw();
   const refresh = life.watch(async signal => {
+    // A run stores its result before it ends, so the pipeline that is read next has it.
+    await runs.poll(pipeline, signal);
     const [now, run, ...healths] = await Promise.all([
       // The pipeline disappears before its removal has responded.
       get(at, signal).catch(error => { if (!isRemoving) throw error; }),

@@ -17,12 +17,18 @@ function showErrors(wizard, end) {
   wizard.report(end.placeFindings(end.findings.filter(isError), () => wizard.test()));
 }
 
+/** The card in which the user enters a name, and its input. */
+export function nameCard(label, help) {
+  const name = h("input", { type: "text", id: "new-name", autocomplete: "off", autocapitalize: "off" });
+  const card = h("section.card", {}, h("div.setting", {},
+    h("div.names", {}, h("label", { for: name.id }, label, h("span.soft.plain", {}, " (required)"))), name,
+    h("div.help", {}, withCode(help))));
+  return [card, name];
+}
+
 function sourceStep(wizard, contents) {
   const { source } = wizard;
-  const name = h("input", { type: "text", id: "pipeline-name", autocomplete: "off", autocapitalize: "off" });
-  const naming = h("section.card", {}, h("div.setting", {},
-    h("div.names", {}, h("label", { for: name.id }, "Pipeline name", h("span.soft.plain", {}, " (required)"))), name,
-    h("div.help", {}, withCode("Such as `shop`. The connectors, topics and folders or tables are named after it."))));
+  const [naming, name] = nameCard("Pipeline name", "Such as `shop`. The connectors, topics and folders or tables are named after it.");
 
   async function submit() {
     wizard.name = name.value.trim();
@@ -114,12 +120,12 @@ function recordsStep(wizard) {
   return { title: "Records", content: card, load, submit: () => true };
 }
 
-function targetStep(wizard, review) {
+/** `join` gives the sink its name and its topics, or throws. */
+export function targetStep(wizard, review, join) {
   const { sink } = wizard;
 
   async function submit() {
-    await sink.join(wizard.name);
-    await checkPipeline(wizard.name, wizard.source.draft, sink.draft);
+    await join();
 
     const isValid = await sink.test();
     showErrors(wizard, sink);
@@ -133,13 +139,14 @@ function targetStep(wizard, review) {
   return { title: "Target", content: sink.element, isTest: true, submit };
 }
 
-function reviewStep(wizard) {
-  const ends = [wizard.source, wizard.sink];
+/** Shows what validation says, and then calls `create`. A wizard without a source extends a pipeline that runs. */
+export function reviewStep(wizard, { action, about, create }) {
+  const ends = [wizard.source, wizard.sink].filter(Boolean);
   const content = h("div.stack");
 
   function findingsOf(end) {
     // The sink's topics appear only once the source runs.
-    const findings = end.findings.filter(({ key }) => !["topics", "topics.regex"].includes(key));
+    const findings = end.findings.filter(({ key }) => !wizard.source || !["topics", "topics.regex"].includes(key));
     return findings.map(finding => end.render(finding, () => wizard.run(() => end.test().then(load))));
   }
 
@@ -151,22 +158,29 @@ function reviewStep(wizard) {
         h("h2", {}, counted(findings.length, "finding")), findings),
       h("section.card", {},
         h("header", {}, h("h2", {}, ends.map(end => end.system.title).join(" → ")),
-          h("span.soft", {}, "Two ordinary connectors. These commands would create the same ones.")),
+          h("span.soft", {}, about)),
         h("div.pad", {}, curlCommands(ends.map(({ draft }) => ({ name: draft.name, config: draft.shownValues }))))));
   }
 
   async function submit() {
-    await checkPipeline(wizard.name, wizard.source.draft, wizard.sink.draft);
-    await createPipeline(wizard.source.draft, wizard.sink.draft);
+    await create();
     location.hash = path`#/pipeline/${wizard.name}`;
     return false;
   }
 
-  return { title: "Review", action: "Create pipeline", content, load, submit };
+  return { title: "Review", action, content, load, submit };
 }
 
 export function stepsOf(wizard, job) {
   const contents = job.hasTables ? tablesStep(wizard) : recordsStep(wizard);
-  const review = reviewStep(wizard);
-  return [sourceStep(wizard, contents), contents, targetStep(wizard, review), review];
+  const { source, sink } = wizard;
+  const check = () => checkPipeline(wizard.name, source.draft, sink.draft);
+
+  const review = reviewStep(wizard, {
+    action: "Create pipeline",
+    about: "Two ordinary connectors. These commands would create the same ones.",
+    create: () => check().then(() => createPipeline(source.draft, sink.draft)),
+  });
+  const target = targetStep(wizard, review, () => sink.join(wizard.name).then(check));
+  return [sourceStep(wizard, contents), contents, target, review];
 }

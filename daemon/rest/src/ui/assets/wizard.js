@@ -8,6 +8,13 @@ import { stepsOf } from "./wizard-steps.js";
 
 const TITLE = "New pipeline";
 
+/** An end that offers those of `all` systems whose plugins the node has. */
+export function endOf(plugins, all, options) {
+  const systems = all.filter(system => findPlugin(plugins, system.class));
+  if (!systems.length) throw new Error(`This build has no ${options.role} for this job.`);
+  return new End({ ...options, systems });
+}
+
 export async function show({ main, life, parts: [id] }) {
   const job = JOBS[id];
   if (!job?.sources) {
@@ -19,21 +26,15 @@ export async function show({ main, life, parts: [id] }) {
   }
 
   const { plugins } = await get("/v1/plugins", life.signal);
-  function end(role, title, all, linkKeys, questions) {
-    const systems = all.filter(system => findPlugin(plugins, system.class));
-    if (!systems.length) throw new Error(`This build has no ${role} for this job.`);
-    return new End({ role, title, systems, linkKeys, questions, life });
-  }
-
-  const source = end("source", "Source", job.sources, job.sourceKeys, job.sourceQuestions);
-  const sink = end("sink", "Target", job.targets, job.sinkKeys);
+  const source = endOf(plugins, job.sources, { role: "source", title: "Source", linkKeys: job.sourceKeys, questions: job.sourceQuestions, life });
+  const sink = endOf(plugins, job.targets, { role: "sink", title: "Target", linkKeys: job.sinkKeys, life });
   fill(main, h("div.wizard", {},
     heading(h("a", { href: "#/new-pipeline" }, TITLE), job.title, job.about),
-    new Wizard(job, source, sink).elements));
+    new Wizard({ source, sink }, wizard => stepsOf(wizard, job)).elements));
   return TITLE;
 }
 
-class Wizard {
+export class Wizard {
   /** The pipeline's name. */
   name = "";
 
@@ -49,10 +50,10 @@ class Wizard {
   #controls = h("fieldset.stack", {},
     this.#content, this.#reports, h("div.row.actions", {}, this.#back, this.#busy, this.#test, this.#next));
 
-  constructor(job, source, sink) {
+  constructor({ source, sink }, createSteps) {
     this.source = source;
     this.sink = sink;
-    this.#steps = stepsOf(this, job);
+    this.#steps = createSteps(this);
 
     const form = h("form", { oninput: () => fill(this.#reports), onsubmit: event => this.#submit(event) }, this.#controls);
     this.elements = [this.#trail, form];
