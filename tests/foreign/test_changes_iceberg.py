@@ -77,7 +77,7 @@ def test_a_history_follows_types_and_defaults(daemons: Any, shop: postgres.Serve
     assert set(changes.column_names) == {"id", "code", "code__1", "price", "n", "__op", "__commit_time", "__offset"}
     assert changes["code__1"].to_pylist()[:2] == ["10", "20"]
 
-    for key, value in [("iceberg.tables.upsert-mode-enabled", "true"), ("iceberg.maintenance.erase-within-ms", "1")]:
+    for key, value in [("iceberg.tables.cdc-field", "__op"), ("iceberg.maintenance.erase-within-ms", "1")]:
         response = history.worker.create("contradictory", history.sink | {key: value})
         assert response.status == 400
         assert key in response.text

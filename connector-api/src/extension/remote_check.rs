@@ -253,6 +253,10 @@ impl TargetCheck for RemoteCheck {
         self.opened.sees_whole_target
     }
 
+    fn keeps_current_rows(&self) -> bool {
+        self.opened.keeps_current_rows
+    }
+
     fn file_coverage(&mut self) -> Result<FileCoverage> {
         Ok(calls::GetFileCoverage {}.call(&self.send)?.unwrap_or_default())
     }

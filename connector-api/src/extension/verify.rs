@@ -89,6 +89,8 @@ crate::declare_extensions! {
 pub struct Opened {
     pub(crate) is_change_log: bool,
     pub(crate) sees_whole_target: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_current_rows: bool,
 }
 
 /// The result of [`NextPage`].

@@ -125,6 +125,12 @@ pub trait TargetCheck: Send {
         false
     }
 
+    /// Whether a change log keeps only the last change of each row. Its readers see every row that [`Self::scan_changes`]
+    /// passes, so a second row with one key is a difference.
+    fn keeps_current_rows(&self) -> bool {
+        false
+    }
+
     /// What the files of the last [`Self::scan_changes`] prove.
     fn file_coverage(&mut self) -> Result<FileCoverage> {
         Ok(FileCoverage::default())

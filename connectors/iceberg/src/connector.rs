@@ -77,6 +77,12 @@ impl SinkConnector for IcebergSink {
                 Some(columns.map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect());
         }
 
+        // The worker must repair current tables as change logs. A sink that upserts would end that for the whole topic.
+        if config::is_current(config) {
+            declared.rows.keeps_current_rows = true;
+            declared.rows.upserts_records = false;
+        }
+
         declared.exclusive_output = config::exclusive_output(config);
 
         // On a worker with another disk, the task would begin a second table, and the first would stop growing.

@@ -31,6 +31,14 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// The table has rejected the schema that its source table needs.
+    pub(crate) fn unfollowed(error: &Error) -> Self {
+        Self::Task(ConnectorError::fatal(format!(
+            "it cannot follow the source table's columns: {error}; if it is partitioned by a column that has changed, \
+             drop that partition field"
+        )))
+    }
+
     /// The error for the runtime, with the table's name.
     pub(crate) fn of_table(self, table: impl Display) -> ConnectorError {
         match self {

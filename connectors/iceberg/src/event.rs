@@ -65,7 +65,7 @@ impl<'a> Event<'a> {
             return Self::envelope(plain);
         }
         let action = match keys.cdc_field.as_str() {
-            "" if keys.upsert => Action::Upsert,
+            "" if keys.upsert && !keys.is_history() => Action::Upsert,
             "" => return Ok(plain),
             field => match value.path(field).map(|operation| operation.value) {
                 Some(ValueRef::String(text)) if text.trim_start().starts_with(['D', 'd']) => Action::Delete,

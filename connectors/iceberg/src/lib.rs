@@ -8,10 +8,12 @@
 //!
 //! `lane` keeps the failure of one table from stopping the others. With `preset=mirror`, `mirror` decides how a table follows
 //! its source. With `preset=changes`, `table::history` orders the changes, and `row::replacement` follows their types.
+//! If that preset upserts, `table::current` keeps only the last change of each row.
 
 mod assignment;
 mod config;
 mod connector;
+mod current;
 mod datum;
 mod doctor;
 mod error;
@@ -32,7 +34,9 @@ mod table;
 mod task;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 mod verify;
+mod watch;
 
 use connector::IcebergSink;
 use levada_connector_api::SinkConnector;

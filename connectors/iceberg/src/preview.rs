@@ -2,11 +2,12 @@
 
 use crate::{
     config::Settings,
+    current::{self, Shape},
     error::{Failure, Rejection},
     event::{Action, Event},
     mirror::{Layout, Rules, Shapes, table_name},
     route::Router,
-    row::{Effect, Mapper, hazards, schema},
+    row::{Effect, Mapper, following, hazards, schema},
 };
 use levada_connector_api::{PlannedWrite, SinkRecord};
 use levada_iceberg::{Schema, catalog::TableIdent};
@@ -63,6 +64,7 @@ fn describe(
             events. Otherwise it is rejected; see iceberg.tables.upsert-mode-enabled."
                 .to_owned())
         }
+        _ if settings.keys.is_current() => describe_change(settings, table, &event),
         Action::Delete | Action::Tombstone => Ok("DELETE the row with the record's id".to_owned()),
         Action::Truncate => Ok("DELETE all rows".to_owned()),
         _ => describe_row(settings, table, &event).map_err(|failure| Rejection::new(failure.of_table(table))),
@@ -106,6 +108,23 @@ fn describe_mirrored(settings: &Settings, event: &Event<'_>) -> Result<(String, 
     };
     let detail = format!("{};\n{action}", creation(settings, &name, &followed.schema, event));
     Ok((name, detail))
+}
+
+fn describe_change(settings: &Settings, name: &str, event: &Event<'_>) -> Result<String, Rejection> {
+    let shape = Shape::of(event, settings)?;
+    let ids = shape.id_fields.join(", ");
+
+    let action = match (current::action(event.row, settings, &mut 0)?, shape.has_key) {
+        (Action::Truncate, _) => "DELETE all rows".to_owned(),
+        (Action::Delete, true) => format!("DELETE the row by {ids}"),
+        (_, true) => format!("UPSERT the row by {ids}"),
+        (Action::Delete, false) => "DELETE one row that equals the old row".to_owned(),
+        (Action::Upsert, false) => "UPDATE one row that equals the old row".to_owned(),
+        (_, false) => "APPEND the row".to_owned(),
+    };
+
+    let schema = following::create(event.row, shape.old_row(settings), &settings.keys)?;
+    Ok(format!("{};\n{action}", creation(settings, name, &schema, event)))
 }
 
 fn describe_row(settings: &Settings, name: &str, event: &Event<'_>) -> Result<String, Failure> {

@@ -10,6 +10,8 @@ use crate::{
     route::Router,
     schedule::Schedule,
     table::{Maintainer, Services, TableSink},
+    upkeep::Upkeep,
+    watch::Watch,
 };
 use levada_connector_api::{
     Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Gauge, ItemProgress,
@@ -17,7 +19,7 @@ use levada_connector_api::{
     block::{RecordRef, SinkBlock},
 };
 use levada_connector_support::problems::Problems;
-use levada_iceberg::{catalog::Catalog, storage::Observer};
+use levada_iceberg::catalog::Catalog;
 use std::{
     collections::BTreeMap,
     ops::Bound,
@@ -70,26 +72,6 @@ impl IcebergTask {
     }
 }
 
-/// Reports stalled requests as problems, and ends their retries when the task stops.
-struct Watch {
-    context: Arc<dyn SinkTaskContext>,
-    problems: Arc<Problems>,
-}
-
-impl Observer for Watch {
-    fn stalled(&self, message: &str) {
-        self.problems.set("request", vec![Diagnostic::stalled(message)]);
-    }
-
-    fn resumed(&self) {
-        self.problems.set("request", Vec::new());
-    }
-
-    fn cancelled(&self) -> bool {
-        self.context.cancelled()
-    }
-}
-
 impl SinkTask for IcebergTask {
     fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()> {
         let settings = Settings::read(&config)?;
@@ -129,6 +111,7 @@ impl SinkTask for IcebergTask {
             router: Router::default(),
             tables,
             schedule: Schedule::default(),
+            upkeep: Upkeep::default(),
             rewind: None,
             offered: Vec::new(),
             snapshots: 0,
@@ -153,7 +136,7 @@ impl SinkTask for IcebergTask {
         self.is_history()
     }
 
-    /// A history only appends rows.
+    /// A change row has the values of its key.
     fn projection(&self) -> Projection {
         if self.is_history() { Projection::ALL.without_key_fields() } else { Projection::ALL }
     }
@@ -216,6 +199,7 @@ struct Running {
     /// By table name, or by topic with a preset.
     tables: BTreeMap<Arc<str>, Lane>,
     schedule: Schedule,
+    upkeep: Upkeep,
     /// While this is set, records are ignored and no offset advances.
     rewind: Option<Rewind>,
     /// The result of the last `pre_commit`.
@@ -661,11 +645,8 @@ impl Running {
                 lane.table.resume_maintenance(&mut self.maintainer);
             }
         }
-        if let Some(limit_ms) = self.services.settings.keys.erase_within_ms {
-            let limit = Duration::from_millis(limit_ms.unsigned_abs());
-            for lane in self.tables.values() {
-                lane.table.erase_within(limit, &mut self.maintainer);
-            }
+        if self.rewind.is_none() {
+            self.upkeep.run(&mut self.tables, &mut self.maintainer, &self.services, &self.assignment);
         }
         self.report_status();
         if self.rewind.is_some() {
@@ -762,7 +743,7 @@ impl Running {
             Diagnostic::note(format!("the erasure of deleted rows failed, and is tried again within a minute: {error}"))
         });
         let findings = tables().flat_map(|(_, table)| table.findings()).chain(self.maintainer.unreadable());
-        self.problems.set("tables", findings.chain(failed).chain(unerased).collect());
+        self.problems.set("tables", findings.chain(failed).chain(unerased).chain(self.upkeep.finding()).collect());
         let item = |(name, lane): (&Arc<str>, &Lane)| {
             let table = &lane.table;
             let (done, buffered) = (table.committed_records, table.buffered_records() as u64);

@@ -100,7 +100,7 @@ levada_connector_api::declare_kinds! {
 
     /// Two sinks with `preset=changes` write one topic to [the same folder](../guides/file-targets.md) or Iceberg
     /// table, where their changes would collide. This is a cause for both. Give one of them another directory, prefix
-    /// or warehouse, or delete it.
+    /// or warehouse, or delete it. An Iceberg sink also reports this if its warehouse is in the folder of a table's files.
     pub(crate) SHARED_FOLDER = "shared_folder", WrongData, WithCondition;
 
     /// A task has accepted a signal and has not stored it, or the signal topic was replaced and its first signals are

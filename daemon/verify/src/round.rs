@@ -417,6 +417,9 @@ impl Round {
         let mut pacer = control.pacer();
         let mut changes = ChangeLog::new(sink.host.spill_file()?, layout.key_columns > 0);
 
+        let keeps_current_rows = sink.target.keeps_current_rows();
+        let mut rows = 0;
+
         let scanned = sink.target.scan_changes(&renames.stored, control.page_rows(), &mut |position, change| {
             coverage.add(position);
             if let LoggedChange::Write(row) | LoggedChange::Delete(row) = change {
@@ -424,6 +427,13 @@ impl Round {
                 let row = merged.as_ref().unwrap_or(row);
 
                 let entry = tables.entry(&binding, row, false, Origin::Target);
+                if keeps_current_rows {
+                    let has_values = self.has_values;
+                    rows += 1;
+                    self.push(entry, || binding.detail(row, has_values))?;
+                    return pacer.row();
+                }
+
                 let detail = self.detail(entry.hash, || binding.detail(row, self.has_values));
                 let is_removal = matches!(change, LoggedChange::Delete(_));
                 changes.push(&Change { position, is_removal, row: Entry { detail: &detail, ..entry } })?;
@@ -443,7 +453,6 @@ impl Round {
             return Err(ConnectorError::config(doubt.to_string()));
         }
 
-        let mut rows = 0;
         changes.rows(sink.host.spill_file()?, &mut |entry, count| {
             rows += count.max(0).unsigned_abs();
             if self.selects(entry.hash) {

@@ -49,7 +49,7 @@ pub use literal::{fits_precision, unscaled};
 pub use maintenance::{Erasure, Maintained, Maintenance};
 pub use metadata::{MAIN_BRANCH, MetadataLogEntry, RefKind, Snapshot, SnapshotLogEntry, SnapshotRef, TableMetadata};
 pub use partition::{Partition, PartitionField, PartitionSpec, Partitioner};
-pub use properties::{check_properties, default_properties};
+pub use properties::{DELETED_PERCENT, check_properties, default_properties};
 pub use rows::LiveRows;
 pub use scan::{LiveFile, LiveFiles};
 pub use schema::{Field, Schema, Type};

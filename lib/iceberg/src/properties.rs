@@ -13,6 +13,8 @@ const DEFAULT_METRICS: &str = "write.metadata.metrics.default";
 const COLUMN_METRICS: &str = "write.metadata.metrics.column.";
 const MAX_SNAPSHOT_AGE: &str = "history.expire.max-snapshot-age-ms";
 const MAX_SNAPSHOTS: &str = "levada.history.max-snapshots";
+/// The table property with the share of deleted rows from which a data file is rewritten.
+pub const DELETED_PERCENT: &str = "levada.rewrite.deleted-percent";
 
 /// Adds the properties that keep a new table's metadata small, unless they are given.
 pub fn default_properties(given: &mut BTreeMap<String, String>) {
@@ -29,6 +31,7 @@ pub fn check_properties(properties: &BTreeMap<String, String>) -> Result<()> {
     properties.check_writing()?;
     properties.previous_versions()?;
     properties.new_format_version()?;
+    properties.deleted_percent()?;
     properties.retention().map(drop)
 }
 
@@ -119,6 +122,13 @@ impl<'a> Properties<'a> {
 
     pub(crate) fn target_file_bytes(self) -> Result<u64> {
         Ok(self.number("write.target-file-size-bytes")?.unwrap_or(512 << 20).max(1))
+    }
+
+    pub(crate) fn deleted_percent(self) -> Result<u64> {
+        match self.number(DELETED_PERCENT)?.unwrap_or(30) {
+            percent @ 1..=100 => Ok(percent),
+            other => Err(invalid(DELETED_PERCENT, &other.to_string(), "a number from 1 to 100")),
+        }
     }
 
     /// The memory that a row group may take before it is encoded.

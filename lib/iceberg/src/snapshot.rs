@@ -32,6 +32,16 @@ struct Group {
     unaffected: Vec<Manifest>,
 }
 
+/// The entry that removes a file. It lasts as long as its snapshot, so it must not keep values of the file's rows.
+fn removal(entry: &Entry, snapshot_id: i64) -> Entry {
+    let mut file = DataFile::clone(&entry.file);
+    if file.content != Content::PositionDeletes {
+        file.metrics.lower_bounds.clear();
+        file.metrics.upper_bounds.clear();
+    }
+    Entry { status: Status::Deleted, snapshot_id, file: Arc::new(file), ..entry.clone() }
+}
+
 impl Table {
     /// Prepares one attempt to commit `change` on top of the current metadata.
     ///
@@ -214,7 +224,7 @@ impl Table {
                     entries.extend(self.manifests().entries(manifest)?.iter().filter(|entry| entry.is_live()).map(
                         |entry| {
                             if is_removed(&entry.file) {
-                                Entry { status: Status::Deleted, snapshot_id: snapshot.snapshot_id, ..entry.clone() }
+                                removal(entry, snapshot.snapshot_id)
                             } else {
                                 Entry { status: Status::Existing, ..entry.clone() }
                             }

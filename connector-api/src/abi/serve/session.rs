@@ -43,7 +43,11 @@ impl Session {
 
     pub(super) fn open_target(&mut self, check: Option<Box<dyn TargetCheck>>) -> Option<Opened> {
         let check = check?;
-        let opened = Opened { is_change_log: check.is_change_log(), sees_whole_target: check.sees_whole_target() };
+        let opened = Opened {
+            is_change_log: check.is_change_log(),
+            sees_whole_target: check.sees_whole_target(),
+            keeps_current_rows: check.keeps_current_rows(),
+        };
         self.0 = State::Open(Check::Target(check));
         Some(opened)
     }

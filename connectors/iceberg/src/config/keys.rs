@@ -40,8 +40,8 @@ pub(crate) enum Preset {
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct Keys {
     /// With `mirror`, each topic of a CDC source with the same preset feeds one table, which follows the source table's name,
-    /// columns and key. With `changes`, that table gets a row for each change instead. Both change the defaults of other
-    /// keys. Specific to Levada.
+    /// columns and key. With `changes`, that table gets a row for each change instead, unless
+    /// `iceberg.tables.upsert-mode-enabled` is `true`. Both change the defaults of other keys. Specific to Levada.
     #[config(key = "preset", default = "none", importance = "high", group = "Tables")]
     pub preset: Preset,
     /// Destination tables, as `namespace.table`. Required unless `iceberg.tables.dynamic-enabled` is `true`.
@@ -75,8 +75,8 @@ pub(crate) struct Keys {
     /// Whether columns are added, made optional and widened as records require.
     #[config(key = "iceberg.tables.evolve-schema-enabled", default = "false", importance = "high", group = "Tables")]
     pub evolve: bool,
-    /// With `preset=mirror`: whether a column that the source has dropped or replaced is dropped from a table that the sink
-    /// created. Otherwise it stays, and is renamed if its name is needed. Specific to Levada.
+    /// Whether a column that the source has dropped or replaced is dropped from a current table, or from a mirror that the
+    /// sink created. Otherwise it stays, and is renamed if its name is needed. Specific to Levada.
     #[config(key = "iceberg.tables.drop-columns-enabled", default = "true", importance = "low", group = "Tables")]
     pub drops_columns: bool,
     /// With `preset=mirror`: whether the sink takes over a table that has rows of other writers, which reloads and repairs
@@ -124,7 +124,7 @@ pub(crate) struct Keys {
     #[config(key = "native.types.portable", default = "false", group = "Tables")]
     pub is_portable: bool,
     /// Whether to upsert: each record replaces the row with the same id columns, and a record with a null value deletes
-    /// the row identified by its key.
+    /// the row identified by its key. With `preset=changes`, the sink then keeps current tables instead of histories.
     #[config(key = "iceberg.tables.upsert-mode-enabled", default = "false", group = "Changes")]
     pub upsert: bool,
     /// Dotted path of a field that holds the operation. A value that starts with `D` deletes the row; any other writes it.
@@ -177,8 +177,9 @@ pub(crate) struct Keys {
     /// deleted. Specific to Levada.
     #[config(key = "iceberg.maintenance.expire-enabled", default = "true", group = "Commits")]
     pub expire: bool,
-    /// With `preset=mirror`: the time within which the values of deleted and updated rows leave the data files, also
-    /// in idle tables. It overrides the retention of snapshots. By default, there is no limit. Specific to Levada.
+    /// For current tables and mirrors: the time within which the values of deleted and updated rows and of dropped columns
+    /// leave the data files and manifests, also in idle tables. It overrides the retention of snapshots.
+    /// By default, there is no limit. Specific to Levada.
     #[config(key = "iceberg.maintenance.erase-within-ms", min = 0, group = "Commits")]
     pub erase_within_ms: Option<i64>,
 }
@@ -188,8 +189,13 @@ impl Keys {
         self.preset == Preset::Mirror
     }
 
+    /// This includes current tables, which are histories that keep only the last change of each row.
     pub(crate) fn is_history(&self) -> bool {
         self.preset == Preset::Changes
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        self.is_history() && self.upsert
     }
 
     /// With either preset, each topic feeds one table of its own.

@@ -7,6 +7,7 @@ mod partition_by;
 mod preset;
 mod settings;
 
+pub(crate) use history::is_current;
 pub(crate) use keys::{EpochUnit, Keys, Mapping};
 pub(crate) use partition_by::PartitionBy;
 pub(crate) use preset::defaults as preset_defaults;

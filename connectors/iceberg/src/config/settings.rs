@@ -10,7 +10,7 @@ use levada_connector_api::{
     cluster::{ACCEPT_KEY, Cluster},
     config::{ConfigErrors, KeyError, Rule},
 };
-use levada_connector_file_sink::sink::Folders;
+use levada_connector_file_sink::sink::{AddedColumns, Folders};
 use levada_connector_support::{access, local_files};
 use levada_iceberg::{
     catalog::{CatalogConfig, NameRules, TableIdent},
@@ -68,10 +68,8 @@ pub(crate) struct Settings {
     pub write_properties: BTreeMap<String, String>,
     /// Whether `errors.tolerance` lets the task continue without a rejected record.
     pub tolerates_errors: bool,
-    /// With `preset=changes`, the column that has a change's operation.
-    pub operation_column: String,
-    /// With `preset=changes`, the column that orders the changes.
-    pub offset_column: String,
+    /// With `preset=changes`, the columns that are not the source table's own.
+    pub added: AddedColumns,
     /// Whether a topic's history is known before its first record.
     pub knows_histories: bool,
     /// The cluster that runs the task.
@@ -101,17 +99,19 @@ impl Settings {
         let (mut keys, mut errors) = (Keys::parse(config)?, Vec::new());
         if keys.is_mirror() {
             errors = preset::conflicts(&keys, config);
-            // A mirrored table has only one partition.
-            keys.unordered_truncate = true;
         }
         if keys.is_history() {
             errors = history::conflicts(&keys, config);
         }
+
+        // A preset's table has only one partition.
+        keys.unordered_truncate |= keys.has_preset();
+
         if let Some(limit) = keys.erase_within_ms
-            && !(keys.is_mirror() && keys.rewrite && keys.expire)
+            && !((keys.is_mirror() || keys.is_current()) && keys.rewrite && keys.expire)
         {
-            let reason = "it needs preset=mirror, iceberg.maintenance.rewrite-enabled=true and \
-                          iceberg.maintenance.expire-enabled=true";
+            let reason = "it needs preset=mirror, or preset=changes with iceberg.tables.upsert-mode-enabled=true, and \
+                          both iceberg.maintenance.rewrite-enabled=true and iceberg.maintenance.expire-enabled=true";
             errors.push(KeyError::invalid("iceberg.maintenance.erase-within-ms", &limit.to_string(), reason));
         }
 
@@ -158,8 +158,7 @@ impl Settings {
                 create_properties,
                 write_properties,
                 tolerates_errors,
-                operation_column: history::added_column(config, "op"),
-                offset_column: history::added_column(config, "offset"),
+                added: AddedColumns::of(config),
                 knows_histories,
                 accepted: accepted(config),
                 cluster,

@@ -8,7 +8,7 @@ use super::{
     schema::id_column,
 };
 use crate::{
-    config::Keys,
+    config::{Keys, Settings},
     datum::{Datum, find_column, is_same_name},
     error::Rejection,
     event::{Action, Event},
@@ -16,7 +16,7 @@ use crate::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use levada_connector_api::{Value, block::ValueRef};
 use levada_connector_support::change_events::{Placeholder, has_placeholders, unsent};
-use levada_iceberg::{Field, Schema};
+use levada_iceberg::{Field, Schema, Type};
 use std::{collections::BTreeMap, sync::Arc};
 
 const SET_ID_COLUMNS: &str = "set iceberg.tables.default-id-columns or iceberg.table.NAME.id-columns";
@@ -44,7 +44,7 @@ pub(crate) enum Effect {
     Truncate,
 }
 
-/// What identifies the rows of a mirrored table, as field ids.
+/// What identifies the rows of a mirrored or current table, as field ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Identity {
     Key(Vec<i32>),
@@ -105,12 +105,39 @@ impl Mapper {
 
     /// Switches to another schema and other id columns. Returns whether the keys of rows stay the same.
     pub(crate) fn set_identity(&mut self, schema: &Schema, identity: Identity) -> bool {
-        let (before, Identity::Key(wanted) | Identity::Row(wanted)) = (self.id_field_ids(), &identity);
-        let position = |id: &i32| schema.fields.iter().position(|field| field.id == *id);
-        self.id_columns = wanted.iter().filter_map(position).collect();
-        (self.schema, self.identity) = (Arc::new(schema.clone()), Some(identity));
+        let before = self.id_field_ids();
+        self.schema = Arc::new(schema.clone());
+        self.identify_by(identity);
         self.name_fields();
         self.id_field_ids() == before
+    }
+
+    /// Switches to other id columns.
+    pub(crate) fn identify_by(&mut self, identity: Identity) {
+        let (Identity::Key(wanted) | Identity::Row(wanted)) = &identity;
+        let position = |id: &i32| self.schema.fields.iter().position(|field| field.id == *id);
+        self.id_columns = wanted.iter().filter_map(position).collect();
+        self.identity = Some(identity);
+    }
+
+    /// Lets the next schema lack them. [`Self::identify_by`] must precede the next event.
+    pub(crate) fn forget_id_columns(&mut self) {
+        self.id_columns.clear();
+    }
+
+    /// The id of the last event's row, if that is one small integer.
+    #[inline]
+    pub(crate) fn integer_id(&self) -> Option<u32> {
+        let [column] = self.id_columns[..] else { return None };
+        if !matches!(self.schema.fields[column].kind, Type::Int | Type::Long) {
+            return None;
+        }
+
+        match self.row.value(column) {
+            Value::Int32(number) => number.try_into().ok(),
+            Value::Int64(number) => number.try_into().ok(),
+            _ => None,
+        }
     }
 
     /// Sets the record field that each column is written from, by field id. The other columns get no value.
@@ -238,6 +265,55 @@ impl Mapper {
         Ok(Effect::Upsert { key, replaces, unavailable, move_id })
     }
 
+    /// Like [`Self::map`], for a change row of a current table. A placeholder is stored as in a history, where the source's
+    /// repair corrects it.
+    pub(crate) fn map_change(&mut self, event: &Event<'_>, settings: &Settings) -> Result<Effect, Rejection> {
+        if self.is_keyless() {
+            return self.map_keyless_change(event, settings);
+        }
+
+        let key = self.key_of_image(event, &settings.keys)?;
+        Ok(if event.has_row() {
+            Effect::Upsert { key, replaces: None, unavailable: Vec::new(), move_id: None }
+        } else {
+            Effect::Delete { key, move_id: None }
+        })
+    }
+
+    fn map_keyless_change(&mut self, event: &Event<'_>, settings: &Settings) -> Result<Effect, Rejection> {
+        let keys = &settings.keys;
+        let old_row = &settings.added.old_row;
+
+        let effect = match event.action {
+            Action::Delete => return self.key_of_image(event, keys).map(Effect::DeleteOne),
+            Action::Upsert => {
+                let old = event.row.member(old_row).ok_or_else(|| {
+                    Rejection::new(format!(
+                        "the table has no key, and the update lacks `{old_row}`; set \
+                         transforms.changes.keyless.old.rows=true, and change values only before that transform"
+                    ))
+                })?;
+
+                // If the database has not logged the old row, no row matches. The commit reports that, and a refill follows.
+                let key = old.is_object().then(|| self.key_of_image(&Event { row: old, ..*event }, keys).ok());
+                Effect::DeleteOne(key.flatten().unwrap_or_default())
+            }
+            _ => Effect::Append,
+        };
+
+        self.convert(event, false, keys)?;
+        if let Some(unknown) = &mut self.unknown {
+            unknown.names.retain(|name| name != old_row);
+        }
+        Ok(effect)
+    }
+
+    /// Converts an event's row, and returns its key.
+    fn key_of_image(&mut self, event: &Event<'_>, keys: &Keys) -> Result<Key, Rejection> {
+        self.convert(event, false, keys)?;
+        Ok(self.hasher.key_of_columns(&self.row, &self.id_columns))
+    }
+
     fn map_keyless(&mut self, event: &Event<'_>, keys: &Keys) -> Result<Effect, Rejection> {
         let mut effect = Effect::Append;
         if event.action != Action::Insert {
@@ -246,8 +322,7 @@ impl Mapper {
                     "the table has no key, and the event has no old row; set the source table's REPLICA IDENTITY to FULL",
                 ));
             }
-            self.convert(&Event { row: event.before, ..*event }, false, keys)?;
-            effect = Effect::DeleteOne(self.hasher.key_of_columns(&self.row, &self.id_columns));
+            effect = Effect::DeleteOne(self.key_of_image(&Event { row: event.before, ..*event }, keys)?);
         }
         if event.has_row() {
             self.convert(event, false, keys)?;

@@ -8,6 +8,7 @@ pub(crate) mod codec;
 mod columns;
 mod encoded;
 mod filler;
+pub(crate) mod following;
 pub(crate) mod hazards;
 mod key;
 mod mapper;

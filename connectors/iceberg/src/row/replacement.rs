@@ -16,7 +16,12 @@ pub(super) fn comment(datum: Datum<'_>) -> Option<String> {
 
 /// Whether `column` can take the values that a new column would give the type `wanted`, if need be after widening.
 pub(super) fn can_hold(column: &Field, wanted: &Type) -> bool {
-    is_compatible(&column.kind, wanted, column.doc.as_deref() == Some(BECAME_TEXT))
+    is_compatible(&column.kind, wanted, stays_text(column))
+}
+
+/// Whether a column has the text of values whose own type could not hold all of them.
+pub(crate) fn stays_text(column: &Field) -> bool {
+    column.doc.as_deref() == Some(BECAME_TEXT)
 }
 
 fn is_compatible(stored: &Type, wanted: &Type, stays_text: bool) -> bool {

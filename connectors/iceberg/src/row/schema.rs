@@ -320,7 +320,10 @@ impl Builder<'_> {
                 NativeType::Timestamp(_, Clock::Local) => Type::Timestamp,
                 NativeType::Date | NativeType::Uuid => Type::Date,
             }),
-            Logical::Decimal(DecimalField::Fixed(scale)) if self.keys.has_preset() && is_too_wide(schema, scale) => {
+            // A current table's column becomes text only at a value that needs it.
+            Logical::Decimal(DecimalField::Fixed(scale))
+                if self.keys.has_preset() && !self.keys.is_current() && is_too_wide(schema, scale) =>
+            {
                 Some(Type::String)
             }
             Logical::Decimal(DecimalField::Fixed(scale)) => Some(decimal(scale)),

@@ -3,6 +3,7 @@
 use super::{
     Services,
     buffer::Kind,
+    history::Loss,
     moves::{self, Note},
     now_ms,
     pending::Pending,
@@ -12,6 +13,7 @@ use super::{
 };
 use crate::{
     assignment::Assignment,
+    current,
     error::{Failure, restart},
     index::{Location, Lookup},
     offsets::history,
@@ -180,6 +182,9 @@ impl Target {
                 "a truncate event has no order relative to the records that another topic partition has written";
             return Err(restart(reason.to_owned()).into());
         }
+        if plan.has_unmatched && self.history.is_some() {
+            self.unreported_loss = Some(Loss::UnmatchedRow);
+        }
         self.reject_unresolved(&plan.unresolved, services)?;
         let (remove_all, departures) = (plan.truncates, std::mem::take(&mut plan.departures));
         self.write_files(plan, is_keyed, draft, services)?;
@@ -201,9 +206,12 @@ impl Target {
             remove_all,
             ..self.offsets_change(ready, remove_all, assignment)?
         };
+        if services.settings.keys.is_current() {
+            current::mark(&mut change.set_properties);
+        }
 
         // A missing file fails every query of a history. From a truncation on, no current row depends on it.
-        if let Some(history) = self.history.as_mut().filter(|history| history.buffers_truncation) {
+        if let Some(history) = self.history.as_mut().filter(|history| history.buffers_truncation && !remove_all) {
             change.removed = table.missing_files(&self.branch)?;
             history.note_lost_files(&change.removed, &self.ident);
         }
@@ -408,7 +416,7 @@ impl Target {
     /// The stored offsets, advanced past the first `ready` operations.
     fn offsets_change(&self, ready: usize, truncates: bool, assignment: &Assignment) -> Result<Change, Failure> {
         let mut offsets = self.offsets.clone();
-        offsets.was_truncated |= truncates && self.mirror.is_none();
+        offsets.was_truncated |= truncates && self.only_topic().is_none();
         for run in self.buffer.operations[..ready].chunk_by(|a, b| a.slot == b.slot) {
             let (first, last) = (&run[0], &run[run.len() - 1]);
             let owned = assignment

@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Why the changes of a table do not give its current rows.
 #[derive(Clone, Debug, thiserror::Error)]
-enum Loss {
+pub(super) enum Loss {
     #[error("it began after some of the source table's changes")]
     LateStart { was_empty: bool },
     #[error("some changes had expired when this sink took it over")]
@@ -34,6 +34,8 @@ enum Loss {
     Restore,
     #[error("earlier rows have no value in the new column `{0}`")]
     ReplacedColumn(String),
+    #[error("it has no key, and an update or a delete has matched none of its rows")]
+    UnmatchedRow,
 }
 
 /// The link between a topic and its history.
@@ -176,7 +178,7 @@ impl History {
         table: &TableIdent,
         settings: &Settings,
     ) -> Option<Diagnostic> {
-        let operation = event.row.member_at(&settings.operation_column, &mut self.operation_field);
+        let operation = event.row.member_at(&settings.added.operation, &mut self.operation_field);
         self.is_truncated = operation.is_some_and(|operation| matches!(operation.value, ValueRef::String("t")));
         self.buffers_truncation |= self.is_truncated;
 
@@ -185,14 +187,17 @@ impl History {
             return None;
         }
 
-        let text = format!("table {table} does not give all current rows, because {loss}");
-        let report = Diagnostic::degraded(text)
-            .with_kind(DiagnosticKind::GAP)
-            .with_topic(&*self.topic)
-            .with_occurrence(super::now_ms().to_string());
-
+        let report = self.gap(&loss, table);
         let was_empty = matches!(loss, Loss::LateStart { was_empty: true });
         Some(if was_empty { with_empty_start(report, event.record.offset()) } else { report })
+    }
+
+    pub(super) fn gap(&self, loss: &Loss, table: &TableIdent) -> Diagnostic {
+        let text = format!("table {table} does not give all current rows, because {loss}");
+        Diagnostic::degraded(text)
+            .with_kind(DiagnosticKind::GAP)
+            .with_topic(&*self.topic)
+            .with_occurrence(super::now_ms().to_string())
     }
 }
 

@@ -5,8 +5,10 @@
 //! branch has not moved. This is correct whether the covered records were written by a previous owner of the partition,
 //! by a later owner, or by an attempt whose response was lost.
 
+mod alteration;
 mod buffer;
 mod commit;
+mod current;
 mod history;
 mod maintainer;
 mod mirror;
@@ -28,3 +30,4 @@ pub(crate) use maintainer::Maintainer;
 pub(crate) use mirror::Mirror;
 pub(crate) use services::Services;
 pub(crate) use sink::TableSink;
+pub(crate) use target::fingerprint;

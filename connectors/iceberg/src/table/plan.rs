@@ -58,6 +58,8 @@ pub(super) struct Plan {
     pub first_unnoted: Option<u32>,
     /// Incomplete operations whose row has no previous version. They have no effect.
     pub unresolved: Vec<u32>,
+    /// Whether a table without a key lacks a row that is to be deleted.
+    pub has_unmatched: bool,
 }
 
 /// The committed rows that the buffered operations refer to.
@@ -206,6 +208,8 @@ fn plan_keyless<'a>(operations: impl Iterator<Item = (u32, &'a Operation)>, foun
             if let Some(Entry { location, .. }) = next.filter(|entry| entry.key == operation.key) {
                 plan.deletes.entry(location.file).or_default().insert(location.position.into());
                 *deleted += 1;
+            } else {
+                plan.has_unmatched = true;
             }
         }
     }

@@ -3,18 +3,20 @@
 use super::{
     Maintainer, Services,
     buffer::{Incomplete, Kind, Operation, detached},
+    current::Binding,
     history::History,
     target::{Target, loaded},
 };
 use crate::{
     assignment::{Assignment, Owned, Slot},
     config::{Keys, Routing, Settings, TableSettings},
+    current::{self, Shape},
     error::{Failure, Rejection},
     event::{Action, Event},
     kinds::FIELD_NOT_WRITTEN,
     mirror::Tracked,
     route::table_of_topic,
-    row::{Effect, Key, Mapper, UnknownFields, hazards, replacement::replaced_column, schema},
+    row::{Effect, Key, Mapper, UnknownFields, following, hazards, replacement::replaced_column, schema},
 };
 use levada_connector_api::{
     self as connect, ConnectorError, Diagnostic, DiagnosticKind, Remedy, block::RecordRef, cluster::with_empty_start,
@@ -64,6 +66,8 @@ pub(crate) struct TableSink {
     pub(super) target: Option<Box<Target>>,
     /// With `preset=changes`, the topic whose changes it has.
     history_of: Option<Arc<str>>,
+    /// Only a current table uses it.
+    pub(super) binding: Binding,
     /// Whether the table must be loaded before the next record.
     is_stale: bool,
     missing_since: Option<Instant>,
@@ -90,7 +94,12 @@ impl TableSink {
     pub(crate) fn history(topic: &Arc<str>, routed: &str, services: &Services) -> Result<Self, Rejection> {
         let name = table_of_topic(&services.settings.routing, routed)
             .ok_or_else(|| Rejection::new("it has no name; set iceberg.tables.name-template"))?;
-        Ok(Self { history_of: Some(Arc::clone(topic)), ..Self::new(&name, services)? })
+        Ok(Self::of_topic(topic, TableIdent::parse(&name).map_err(Rejection::new)?, services))
+    }
+
+    /// Like [`Self::history`], for a table whose name is known.
+    pub(crate) fn of_topic(topic: &Arc<str>, ident: TableIdent, services: &Services) -> Self {
+        Self { history_of: Some(Arc::clone(topic)), ..Self::of(ident, services) }
     }
 
     /// Loads a history that the connector has written before, and reports it if it is gone.
@@ -126,6 +135,7 @@ impl TableSink {
             ident,
             target: None,
             history_of: None,
+            binding: Binding::default(),
             is_stale: true,
             missing_since: None,
             has_changes: false,
@@ -188,6 +198,7 @@ impl TableSink {
             target.cursors.remove(&slot);
             // Nothing more may be written for a partition that has another owner.
             target.pending = None;
+            target.loaded_keys = None;
             target.buffer.retain(|operation| operation.slot != slot);
         }
     }
@@ -212,6 +223,7 @@ impl TableSink {
         for (slot, offset) in &dropped {
             target.cursors.entry(*slot).and_modify(|cursor| cursor.next = *offset);
         }
+        target.loaded_keys = None;
         target.buffer.seal();
         target.buffer.keep(0..kept);
         dropped
@@ -312,7 +324,11 @@ impl TableSink {
         }
         // Without a table there is nothing to delete.
         let Some(mut target) = self.target.take() else { return Ok(()) };
-        let result = self.buffer(&mut target, event, slot, services, assignment);
+        let result = if keys.is_current() {
+            self.buffer_change(&mut target, event, slot, services, assignment)
+        } else {
+            self.buffer(&mut target, event, slot, services, assignment)
+        };
         self.target = Some(target);
         result
     }
@@ -371,11 +387,20 @@ impl TableSink {
 
     fn create(&mut self, event: &Event<'_>, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
         let settings = &services.settings;
-        let (schema, spec) = schema::create(event, &settings.keys, &self.settings)?;
-        // A record that is rejected must not define the table.
-        Mapper::new(schema.clone(), "", &self.settings.id_columns, &settings.keys).map(event, &settings.keys)?;
         let mut properties = settings.create_properties.clone();
         default_properties(&mut properties);
+
+        let (schema, spec) = if settings.keys.is_current() {
+            current::add_properties(&mut properties);
+            let schema = following::create(event.row, Shape::of(event, settings)?.old_row(settings), &settings.keys)?;
+            let spec = schema::partition_spec(&schema, &settings.keys, &self.settings)?;
+            (schema, spec)
+        } else {
+            schema::create(event, &settings.keys, &self.settings)?
+        };
+
+        // A record that is rejected must not define the table.
+        Mapper::new(schema.clone(), "", &self.settings.id_columns, &settings.keys).map(event, &settings.keys)?;
         let loaded = self.create_in_catalog(&NewTable { schema, spec, properties }, services)?;
         let is_empty = loaded.metadata.snapshots.is_empty();
         self.adopt(loaded, None, services, assignment)?;
@@ -447,15 +472,13 @@ impl TableSink {
             }
         }
         let effect = effect?;
-        for field in target.mapper.unknown_fields().into_iter().flat_map(|unknown| &unknown.names) {
-            self.report_unwritten(field);
-        }
+        self.report_unwritten(&target.mapper);
         self.number_change(target, event, assignment.get(slot), &services.settings)?;
         self.push(target, effect, event, slot, keys, assignment)
     }
 
     /// Gives the mapped row of a history its place after the table's other changes.
-    fn number_change(
+    pub(super) fn number_change(
         &mut self,
         target: &mut Target,
         event: &Event<'_>,
@@ -467,8 +490,8 @@ impl TableSink {
             history.begin(&target.offsets, owned, event.record.offset())?;
         }
 
-        if history.base > 0 {
-            target.mapper.shift(&settings.offset_column, history.base, &settings.keys);
+        if history.base > 0 && event.has_row() {
+            target.mapper.shift(&settings.added.offset, history.base, &settings.keys);
         }
         if let Some(report) = history.note_change(event, &self.ident, settings) {
             self.findings.insert("history", report);
@@ -477,18 +500,20 @@ impl TableSink {
     }
 
     /// Each field has its own report, so that a dismissal does not hide a field that appears later.
-    fn report_unwritten(&mut self, field: &str) {
-        if self.unwritten.len() >= UnknownFields::MAX_NAMES || self.unwritten.contains_key(field) {
-            return;
-        }
+    pub(super) fn report_unwritten(&mut self, mapper: &Mapper) {
+        for field in mapper.unknown_fields().into_iter().flat_map(|unknown| &unknown.names) {
+            if self.unwritten.len() >= UnknownFields::MAX_NAMES || self.unwritten.contains_key(field) {
+                continue;
+            }
 
-        let text = format!(
-            "table {} has no column for field `{field}`, whose values are not written; add the column, or set \
-             iceberg.tables.evolve-schema-enabled=true",
-            self.ident
-        );
-        let report = Diagnostic::degraded(text).with_kind(FIELD_NOT_WRITTEN).observed(field);
-        self.unwritten.insert(field.to_owned(), report);
+            let text = format!(
+                "table {} has no column for field `{field}`, whose values are not written; add the column, or set \
+                 iceberg.tables.evolve-schema-enabled=true",
+                self.ident
+            );
+            let report = Diagnostic::degraded(text).with_kind(FIELD_NOT_WRITTEN).observed(field);
+            self.unwritten.insert(field.clone(), report);
+        }
     }
 
     /// Buffers the operations of an event that the target's mapper has just mapped to `effect`.
@@ -590,12 +615,13 @@ impl TableSink {
         assignment: &Assignment,
     ) -> Result<(), Failure> {
         let keys = &services.settings.keys;
+        let id_columns = self.settings.id_columns.clone();
         let needed = |target: &Target, last_id| -> Result<_, Rejection> {
             let Some(evolved) = schema::evolve(target.mapper.schema(), last_id, event.row, keys)? else {
                 return Ok(None);
             };
             // A record that is rejected anyway must not change the table.
-            Mapper::new(evolved.clone(), "", &self.settings.id_columns, keys).map(event, keys)?;
+            Mapper::new(evolved.clone(), "", &id_columns, keys).map(event, keys)?;
             Ok(Some(evolved))
         };
         let Some(planned) = needed(target, target.mapper.schema().highest_field_id())? else { return Ok(()) };
@@ -607,9 +633,7 @@ impl TableSink {
             self.checked_schemas.clear();
 
             // If the buffered rows were read again after a crash, they would bring the old type back.
-            let buffered = target.buffer.operations.len();
-            target.commit(services, assignment)?;
-            self.committed_records += buffered as u64;
+            self.flush(target, services, assignment)?;
         }
 
         for _ in 0..MAX_EVOLUTIONS {
@@ -624,6 +648,21 @@ impl TableSink {
             }
         }
         Err(ConnectorError::retriable("its schema could not be changed because of concurrent changes").into())
+    }
+
+    /// Commits the buffer of a history ahead of its schedule.
+    pub(super) fn flush(
+        &mut self,
+        target: &mut Target,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let buffered = target.buffer.operations.len();
+        if buffered > 0 {
+            target.commit(services, assignment)?;
+            self.committed_records += buffered as u64;
+        }
+        Ok(())
     }
 
     /// Commits the buffer. Returns whether this call created a snapshot.

@@ -1,9 +1,17 @@
 //! A table that exists: what the task knows of it, and how each load is reconciled with the buffer.
 
-use super::{Services, buffer::Buffer, history::History, pacing::Pacing, pending::Pending, turns::Turns};
+use super::{
+    Services,
+    buffer::Buffer,
+    history::{History, Loss},
+    pacing::Pacing,
+    pending::Pending,
+    turns::Turns,
+};
 use crate::{
     assignment::{Assignment, Slot},
     config::TableSettings,
+    current::{LoadedKeys, check_kind},
     error::{Failure, Rejection, restart},
     index::KeyIndex,
     mirror::{RELOAD_BRANCH, Tracked},
@@ -65,6 +73,10 @@ pub(super) struct Target {
     pub incomplete_column: OnceLock<String>,
     pub buffer: Buffer,
     pub index: KeyIndex,
+    /// Set while this task has seen every key of a current table.
+    pub loaded_keys: Option<LoadedKeys>,
+    /// Why a current table has needed a refill since the last report.
+    pub unreported_loss: Option<Loss>,
     pub pending: Option<Pending>,
     /// Whether a load has shown that `REPLACE TABLE` started a new history.
     pub was_replaced: bool,
@@ -80,6 +92,8 @@ impl Target {
         services: &Services,
     ) -> Result<Self, Failure> {
         loaded.metadata.check_version()?;
+        check_kind(&loaded.metadata, &services.settings.keys)?;
+
         let uuid = &loaded.metadata.table_uuid;
         // Reject a second name for the same table. Both names would share one set of offsets, so a commit under one
         // name would drop the other's buffered records.
@@ -94,7 +108,7 @@ impl Target {
         let is_paced = keys.has_preset() && CatalogConfig::local_directory(&loaded.metadata.location).is_none();
         Ok(Self {
             pacing: if is_paced { Pacing::in_bucket(keys.commit_interval) } else { Pacing::default() },
-            fingerprint: xxh3_64(format!("{ident}/{}", settings.branch).as_bytes()) as u32,
+            fingerprint: fingerprint(&ident, &settings.branch),
             turns: Turns::of(uuid),
             ident,
             branch: settings.branch.clone(),
@@ -118,6 +132,8 @@ impl Target {
             has_omitted_values: false,
             incomplete_column: OnceLock::new(),
             buffer: Buffer::default(),
+            loaded_keys: None,
+            unreported_loss: None,
             pending: None,
             was_replaced: false,
             index: KeyIndex::new(Arc::clone(&services.pages)),
@@ -161,6 +177,8 @@ impl Target {
         if metadata.table_uuid != self.uuid {
             return Err(gone("replaced by another table of the same name"));
         }
+        check_kind(&metadata, &services.settings.keys)?;
+
         let mut keeps_keys = true;
         if let Some(mirror) = &mut self.mirror {
             let has_changed = mirror.refresh(&mut metadata)?;
@@ -208,6 +226,10 @@ impl Target {
         for (slot, owned) in assignment.of_topic(self.only_topic()) {
             let committed = offsets.get(&owned.partition).map(|position| position.next);
             let cursor = self.cursors.entry(slot).or_insert(Cursor { committed, next: 0 });
+            if committed > Some(cursor.next) {
+                // Another task has written records that this one will skip.
+                self.loaded_keys = None;
+            }
             *cursor = Cursor { committed, next: cursor.next.max(committed.unwrap_or(0)) };
         }
         let cursors = &self.cursors;
@@ -264,6 +286,11 @@ impl Target {
         }
         if rewinds.is_empty() { Ok(()) } else { Err(Failure::Rewind(rewinds)) }
     }
+}
+
+/// Identifies a table and its branch in the consumer group's offset metadata.
+pub(crate) fn fingerprint(ident: &TableIdent, branch: &str) -> u32 {
+    xxh3_64(format!("{ident}/{branch}").as_bytes()) as u32
 }
 
 /// The table of the last load.

@@ -288,10 +288,7 @@ impl Transition {
         }?;
         if let Err(error) = staged.commit.use_schema(metadata, &self.schema, !is_reloading) {
             table.discard(staged);
-            return Err(Failure::Task(ConnectorError::fatal(format!(
-                "it cannot follow the source table's columns: {error}; if it is partitioned by a column that has \
-                 changed, drop that partition field"
-            ))));
+            return Err(Failure::unfollowed(&error));
         }
         if let Some(reload) = tracked.state.reload.as_ref().filter(|_| !is_reloading) {
             staged.commit.remove_branch(metadata, RELOAD_BRANCH, reload.sequence);

@@ -2,6 +2,7 @@
 
 mod changes;
 mod configuration;
+mod current;
 mod exactly_once;
 mod faults;
 mod fillers;

@@ -1,4 +1,4 @@
-//! Verifies the histories of `preset=changes`: the changes that records would add to them, and those that they hold.
+//! Verifies the tables of `preset=changes`: the changes that records would add to them, and those that they hold.
 
 use super::{
     cells,
@@ -6,10 +6,16 @@ use super::{
 };
 use crate::{
     config::Settings,
+    current::check_kind,
     error::{Failure, Rejection},
     event::Event,
     route::table_of_topic,
-    row::{Mapper, replacement::is_text, schema},
+    row::{
+        Mapper,
+        following::{self, Rules},
+        replacement::is_text,
+        schema,
+    },
 };
 use levada_connector_api::{
     self as connect, Config, ConnectorError, Result, SinkRecord, Value,
@@ -53,7 +59,14 @@ impl Known {
     /// Evolves the mapper for an event, as the sink would, and finds the columns `recorded` there.
     fn bind(&mut self, event: &Event<'_>, recorded: &Layout, settings: &Settings) -> Result<Binding, Rejection> {
         let (mapper, keys) = (&mut self.mapper, &settings.keys);
-        if let Some(evolved) = schema::evolve(mapper.schema(), mapper.schema().highest_field_id(), event.row, keys)? {
+        let last_field_id = mapper.schema().highest_field_id();
+        let evolved = if keys.is_current() {
+            let old_row = (recorded.key_columns == 0).then_some(settings.added.old_row.as_str());
+            following::follow(mapper.schema(), event.row, Rules { keys, old_row, is_empty: false, last_field_id })?
+        } else {
+            schema::evolve(mapper.schema(), last_field_id, event.row, keys)?
+        };
+        if let Some(evolved) = evolved {
             mapper.set_schema(&evolved);
         }
 
@@ -86,7 +99,11 @@ impl HistoryVerifier {
     }
 
     fn load(&self, name: &str) -> Result<Option<LoadedTable>, Failure> {
-        load(&*self.catalog, &TableIdent::parse(name).map_err(Rejection::new)?)
+        let loaded = load(&*self.catalog, &TableIdent::parse(name).map_err(Rejection::new)?)?;
+        if let Some(loaded) = &loaded {
+            check_kind(&loaded.metadata, &self.settings.keys)?;
+        }
+        Ok(loaded)
     }
 
     fn name(&mut self, topic: &Arc<str>) -> Result<Arc<str>> {
@@ -124,12 +141,20 @@ impl HistoryVerifier {
         let Some(known) = self.tables.get_mut(name) else { return Ok(None) };
 
         let address = |schema: &Option<Arc<connect::Schema>>| schema.as_ref().map(Arc::as_ptr);
-        let binding = match known.last.take() {
+        let mut binding = match known.last.take() {
             Some(last) if address(&last.schema) == address(&record.value_schema) => last,
             _ => known.bind(&event, &recorded, &self.settings)?,
         };
+
+        // One value can turn a column of a current table into text.
+        let mut mapped = known.mapper.map(&event, &self.settings.keys);
+        if mapped.is_err() && self.settings.keys.is_current() {
+            binding = known.bind(&event, &recorded, &self.settings)?;
+            mapped = known.mapper.map(&event, &self.settings.keys);
+        }
+
         let Binding { layout, places, .. } = known.last.insert(binding);
-        if let Err(reason) = known.mapper.map(&event, &self.settings.keys) {
+        if let Err(reason) = mapped {
             return Ok(Some(Effect::Rejected(Some(Arc::clone(layout)), reason.to_string())));
         }
 
@@ -162,8 +187,18 @@ impl HistoryVerifier {
         let own = Picker { columns, fields: &fields, places: &places(columns, &fields) };
         let old = Picker { columns, fields: old_fields, places: &places(columns, old_fields) };
         let mut text = Vec::new();
+        let mut position = 0;
 
         snapshot.scan(&fields, &mut |values| {
+            // Each row of a current table counts, whatever has written it.
+            if self.settings.keys.is_current() {
+                position += 1;
+                return changes.push(position, b"r", |_, row| {
+                    own.pick(values, &mut text, row);
+                    true
+                });
+            }
+
             let value = |place: Option<usize>| values.get(place?);
             let (Some(Value::String(operation)), Some(Value::Int64(offset))) = (value(operation), value(offset)) else {
                 return Err(ConnectorError::fatal(format!("a row lacks {} or {}", added.operation, added.offset)));
@@ -228,6 +263,10 @@ impl TargetCheck for HistoryVerifier {
 
     fn sees_whole_target(&self) -> bool {
         true
+    }
+
+    fn keeps_current_rows(&self) -> bool {
+        self.settings.keys.is_current()
     }
 
     fn scan_changes(

@@ -62,7 +62,13 @@ impl<'a> Snapshot<'a> {
     ) -> Result<Option<Self>, Failure> {
         let pin = Pin::new(name);
         let loaded = load()?;
-        if loaded.as_ref().map(|loaded| loaded.metadata.schema()).transpose()? != described {
+        let stored = loaded.as_ref().map(|loaded| loaded.metadata.schema()).transpose()?;
+
+        // A current table drops a former column without a record, so no barrier waits for that.
+        let has_only_dropped = stored.zip(described).is_some_and(|(now, then)| {
+            settings.keys.is_current() && now.fields.iter().all(|field| then.fields.contains(field))
+        });
+        if stored != described && !has_only_dropped {
             return Err(ConnectorError::fatal("it was created or altered during the run").into());
         }
 

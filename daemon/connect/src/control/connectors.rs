@@ -5,7 +5,7 @@ use crate::{
     health,
     herder::{ConnectorDescription, HerderError, HerderHandle, Precondition, View},
     monitor::{Monitor, pipeline_checks},
-    pipeline::{End, Profile, imported_output, shared_output},
+    pipeline::{End, Profile, imported_output, nested_warehouse, shared_output},
     store::TargetState,
     validate::{self, FindingList, RawConfig},
 };
@@ -70,6 +70,7 @@ impl Connectors {
         let config = validate::without_nulls(raw);
         let examined = pipeline_checks::examine(&self.monitor, &config).await;
         if let Some(end) = &examined {
+            self.reject_before_upgrade(&end.profile)?;
             self.reject_collision(&end.profile)?;
             table_collisions::reject(&self.monitor, &end.profile, &self.replaced).await?;
         }
@@ -223,6 +224,18 @@ impl Connectors {
         let _ = time::timeout(STORE_TIMEOUT, EditedRules::of(self.view(), &name).prune()).await;
     }
 
+    /// An older worker could not run a sink of current tables, and would let a history's sink append to them.
+    fn reject_before_upgrade(&self, sink: &Profile) -> Result<(), HerderError> {
+        let is_current = |profile: &Profile| profile.declaration.rows.keeps_current_rows;
+        let was_current = self.monitor.profiles.get(&sink.name).as_deref().is_some_and(is_current);
+
+        if is_current(sink) && !was_current && !self.view().workload().knows_current_tables() {
+            let message = "the group has a worker of an earlier release, which cannot keep current tables; upgrade all workers first";
+            return Err(HerderError::BadRequest(message.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Rejects a second sink on a folder, and a source that would import its own records. Connectors that already
     /// collide may still be changed, and the sink stays DEGRADED.
     fn reject_collision(&self, connector: &Arc<Profile>) -> Result<(), HerderError> {
@@ -238,7 +251,8 @@ impl Connectors {
             let collision = |own: &Profile| {
                 // A connector is a source or a sink, so at most one direction calls a library.
                 let imported = imported_output(other, &topics, own)?.or(imported_output(own, &own_topics, other)?);
-                Ok::<_, HerderError>(shared_output(own, other, &topics).or(imported))
+                let nested = nested_warehouse(own, other).or_else(|| nested_warehouse(other, own));
+                Ok::<_, HerderError>(shared_output(own, other, &topics).or(nested).or(imported))
             };
             if let Some(report) = collision(connector)?
                 && before.as_deref().map(collision).transpose()?.flatten().is_none()

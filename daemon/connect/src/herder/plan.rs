@@ -11,6 +11,8 @@ pub(super) const CUTS_LEVEL: u32 = 1;
 pub(super) const OFFSET_DELTAS_LEVEL: u32 = 2;
 /// Positions of CDC sources whose arrays and objects are stored as strings.
 pub(super) const SCALAR_POSITIONS_LEVEL: u32 = 3;
+/// Current tables came with the same release.
+pub(super) const CURRENT_TABLES_LEVEL: u32 = SCALAR_POSITIONS_LEVEL;
 
 /// Tasks by connector name and number. Task 0 stands for the connector's instance too, even while it has no tasks.
 pub(crate) type TaskSet = BTreeSet<(String, usize)>;

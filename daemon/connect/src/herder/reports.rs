@@ -63,6 +63,16 @@ impl TaskReports {
         self.has_older_workers.store(has_older_workers, Ordering::Relaxed);
     }
 
+    /// Whether a source has a topic. A table that has been idle since an upgrade has no claim, only an active topic.
+    fn is_writer(&self, source: &str, topic: &str) -> bool {
+        if let Some(claim) = self.topic_claims.get(source, topic) {
+            return claim.state.has_topic();
+        }
+
+        let key = StatusKey::Topic { connector: source.to_owned(), topic: topic.to_owned() };
+        self.statuses.read(|all| all.get(&key).is_some())
+    }
+
     /// Sets the version that a task's statuses carry.
     pub(crate) fn set_version(&self, task: &TaskId, version: String) {
         self.versions.lock().insert(task.clone(), version);
@@ -117,6 +127,21 @@ impl TaskStatusListener for TaskReports {
 
     fn has_older_workers(&self) -> bool {
         self.has_older_workers.load(Ordering::Relaxed)
+    }
+
+    fn former_columns(&self, task: &TaskId) -> BTreeMap<String, Vec<String>> {
+        // A topic of the same name on another cluster has another table.
+        let servers = |name: &str, key: &str| self.configs.read().config(name)?.get(key).cloned();
+        let cluster = servers(&task.connector, "consumer.override.bootstrap.servers");
+
+        let mut columns = BTreeMap::new();
+        for (source, mut tables) in self.statuses.notes.former_columns.all() {
+            if servers(&source, "producer.override.bootstrap.servers") == cluster {
+                tables.retain(|topic, _| self.is_writer(&source, topic));
+                columns.append(&mut tables);
+            }
+        }
+        columns
     }
 
     fn open_gaps(&self, task: &TaskId) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! The connectors and tasks that this worker has to run. Pure; `rebalance` acts on a change.
 
-use super::plan::{CUTS_LEVEL, FORMAT_LEVEL, Plan};
+use super::plan::{CURRENT_TABLES_LEVEL, CUTS_LEVEL, FORMAT_LEVEL, Plan};
 use crate::store::{StatusKey, WriteLease, WriteMode};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -79,6 +79,11 @@ impl Workload {
     /// Whether the group has a worker that does not know a mirror's cuts and declared types.
     pub(super) fn has_older_workers(&self) -> bool {
         self.format_level() < CUTS_LEVEL
+    }
+
+    /// Whether all workers distinguish current tables from histories.
+    pub(crate) fn knows_current_tables(&self) -> bool {
+        self.format_level() >= CURRENT_TABLES_LEVEL
     }
 
     /// How this worker writes as the owner of tasks.

@@ -9,6 +9,7 @@ mod ages;
 mod applications;
 mod copies;
 mod facts;
+mod former_columns;
 mod health;
 mod health_inputs;
 mod local_paths;

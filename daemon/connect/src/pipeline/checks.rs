@@ -3,6 +3,7 @@
 use super::{
     compare,
     imported_output::imported_output,
+    nested_warehouse,
     shared_output::shared_output,
     topology::{End, Topology},
 };
@@ -35,6 +36,9 @@ pub(crate) fn findings_of(topology: &Topology, end: &End) -> Vec<Diagnostic> {
 
     let rivals = topology.with_same_output(end);
     found.extend(rivals.iter().find_map(|other| shared_output(own, &other.profile, other.observed())));
+    found.extend(
+        topology.around_warehouse(end).iter().filter_map(|files| nested_warehouse::finding(own, &files.profile)),
+    );
     found.extend(sources.iter().filter_map(|source| {
         imported_output(&source.profile, source.observed(), own)
             .unwrap_or_else(|error| Some(Diagnostic::note(error.to_string()).with_occurrence(&source.profile.name)))

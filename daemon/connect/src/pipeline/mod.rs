@@ -2,7 +2,7 @@
 //!
 //! A [`Profile`] holds what a connector, its transforms and its converters declare for one configuration. The `Topology`
 //! indexes the profiles, and [`check`] compares them. A finding belongs to the connector whose configuration should change.
-//! Only a [`shared_output`] or an [`imported_output`] rejects one.
+//! Only a [`shared_output`], a [`nested_warehouse()`] or an [`imported_output`] rejects one.
 
 mod chain;
 mod change_log;
@@ -15,6 +15,7 @@ mod imported_output;
 mod index;
 #[cfg(test)]
 pub(crate) mod lookups;
+mod nested_warehouse;
 mod profile;
 mod shared_output;
 #[cfg(test)]
@@ -28,6 +29,7 @@ pub use checks::check;
 pub(crate) use checks::findings_of;
 pub(crate) use findings::Findings;
 pub(crate) use imported_output::{UnknownInput, imported_output};
+pub(crate) use nested_warehouse::nested_warehouse;
 pub use profile::Profile;
 pub(crate) use shared_output::shared_output;
 pub use topology::End;

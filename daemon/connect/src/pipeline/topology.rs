@@ -3,6 +3,7 @@
 use super::{
     imported_output::routed_topics,
     index::{Index, literal_prefix},
+    nested_warehouse::{directory, warehouse},
     profile::Profile,
 };
 use crate::topic_claims::Writer;
@@ -95,6 +96,9 @@ pub(crate) struct Topology {
     /// The sinks by their named and existing topics, and by the beginnings of their patterns.
     readers: Index,
     patterns: Index,
+    /// The sinks by the directories of their plain files, and by those of their tables.
+    directories: Index,
+    warehouses: Index,
     /// The connectors by the objects that they need on a server, and by those that they report as idle.
     objects: Index,
     idle_objects: Index,
@@ -144,6 +148,8 @@ impl Topology {
             self.prefixes.set(end.prefixes(), name, is_listed);
             self.namespaces.set(end.namespace(), name, is_listed);
         } else {
+            self.directories.set(directory(&end.profile), name, is_listed);
+            self.warehouses.set(warehouse(&end.profile), name, is_listed);
             self.readers.set(topics.iter().chain(end.observed()), name, is_listed);
             self.patterns.set(pattern.iter().map(|regex| literal_prefix(regex.pattern())), name, is_listed);
         }
@@ -288,6 +294,11 @@ impl Topology {
         others
     }
 
+    /// The file sinks in whose directories this sink has its warehouse.
+    pub(super) fn around_warehouse(&self, sink: &End) -> Vec<&End> {
+        self.resolve(warehouse(&sink.profile).into_iter().flat_map(|path| self.directories.prefixes_of(path)))
+    }
+
     /// At least the other connectors that have a finding about this one.
     pub(crate) fn dependents(&self, end: &End) -> Vec<&End> {
         let own = &end.profile;
@@ -295,7 +306,8 @@ impl Topology {
             let topics: Vec<_> = end.written().cloned().chain(routed_topics(own)).collect();
             self.candidate_readers(&topics, end.prefixes())
         } else {
-            self.with_same_output(end)
+            let nested = directory(own).into_iter().flat_map(|path| self.warehouses.starting_with(path));
+            [self.with_same_output(end), self.resolve(nested)].concat()
         };
 
         found.extend(
@@ -309,6 +321,7 @@ impl Topology {
     pub(crate) fn neighbours(&self, end: &End) -> Vec<&End> {
         let own = &end.profile;
         let mut found = self.dependents(end);
+        found.extend(self.around_warehouse(end));
 
         if own.example_file.is_some() {
             let beginning = own.pattern.iter().map(|regex| literal_prefix(regex.pattern()));

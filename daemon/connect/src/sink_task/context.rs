@@ -19,7 +19,7 @@ use levada_env::{Instant, time};
 use levada_plugin_host::StageFailure;
 use parking_lot::Mutex;
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -265,6 +265,10 @@ impl SinkTaskContext for Context {
 
     fn has_older_workers(&self) -> bool {
         self.shared.runtime.listener.has_older_workers()
+    }
+
+    fn former_columns(&self) -> BTreeMap<String, Vec<String>> {
+        self.shared.runtime.listener.former_columns(&self.shared.id)
     }
 
     fn topic_id(&self, topic: &str) -> Option<String> {

@@ -349,6 +349,8 @@ declare_notes! {
     /// The tables of a CDC source whose offsets were removed, by topic, each with its `LogQuery::definition`. Like the
     /// files that sinks have written of them, this outlives the connector.
     former_tables: BTreeMap<String, Option<u64>> = "levada-former-tables-", Name;
+    /// The columns that current tables drop, by the topics of a CDC source.
+    former_columns: BTreeMap<String, Vec<String>> = "levada-former-columns-", Connector;
     /// For an import that was created with the offsets of a deleted one, how many there were.
     inherited_offsets: usize = "levada-inherited-", Connector;
     /// The claims of CDC sources to their tables' topics, under `TOPIC/SOURCE`.

@@ -4,7 +4,7 @@ use crate::{row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_table_sync::Review;
-use std::{fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 /// A task of a connector.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -61,6 +61,11 @@ pub trait TaskStatusListener: Send + Sync {
     /// Whether the group has a worker that lacks some of this release's formats.
     fn has_older_workers(&self) -> bool {
         false
+    }
+
+    /// The columns that the tables of CDC sources have lost, by topic.
+    fn former_columns(&self, _task: &TaskId) -> BTreeMap<String, Vec<String>> {
+        BTreeMap::new()
     }
 
     /// A task has reported a new gap.

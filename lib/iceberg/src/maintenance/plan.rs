@@ -19,8 +19,6 @@ const FILES_TO_MERGE: usize = 4;
 /// each row is then rewritten only once.
 const COSTLY_BYTES: u64 = 8 << 20;
 const COSTLY_FILES_TO_MERGE: usize = 10;
-/// A data file is rewritten when this share of its rows is deleted.
-const DELETED_PERCENT: u64 = 30;
 /// The delete files of a data file are merged once this many have a similar size, or together have at most
 /// `CHEAP_POSITIONS` positions.
 const DELETE_FILES_TO_MERGE: usize = 3;
@@ -53,8 +51,8 @@ fn cost(file: &LiveFile) -> u64 {
     live_share(file, file.file.size_bytes.max(file.file.record_count.saturating_mul(ROW_BYTES)))
 }
 
-fn is_mostly_deleted(file: &LiveFile) -> bool {
-    u128::from(deleted_rows(file)) * 100 >= u128::from(file.file.record_count) * u128::from(DELETED_PERCENT)
+fn has_many_deletes(file: &LiveFile, percent: u64) -> bool {
+    u128::from(deleted_rows(file)) * 100 >= u128::from(file.file.record_count) * u128::from(percent)
 }
 
 /// Whether a file can be rewritten. A file with equality deletes cannot: it would get a new sequence number, and the
@@ -85,7 +83,14 @@ impl Budget {
 
 impl Plan {
     /// Delete files are merged only with `merges_deletes`. Format version 3 merges them with each deletion vector.
-    pub(super) fn new(live: &LiveFiles, max_bytes: u64, target_file_bytes: u64, merges_deletes: bool) -> Self {
+    /// A data file is rewritten when `deleted_percent` of its rows are deleted.
+    pub(super) fn new(
+        live: &LiveFiles,
+        max_bytes: u64,
+        target_file_bytes: u64,
+        deleted_percent: u64,
+        merges_deletes: bool,
+    ) -> Self {
         let mut partitions: HashMap<(i32, &Partition), Vec<&LiveFile>> = HashMap::new();
         for file in live.data.iter().filter(|file| is_rewritable(file)) {
             partitions.entry((file.file.spec_id, &file.file.partition)).or_default().push(file);
@@ -96,10 +101,11 @@ impl Plan {
         let cheap_bytes = (CHEAP_BYTES / fragmented.max(1)).max(MIN_CHEAP_BYTES);
         let (mut plan, mut budget) = (Self::default(), Budget { bytes: max_bytes, files: MAX_INPUT_FILES });
         for files in partitions {
-            plan.add_partition(files, cheap_bytes, max_bytes.min(target_file_bytes), &mut budget);
+            plan.add_partition(files, cheap_bytes, max_bytes.min(target_file_bytes), deleted_percent, &mut budget);
         }
         // A file that exceeds the budget of any step would never be rewritten, so each step takes one such file.
-        let is_oversized = |file: &&LiveFile| cost(file) > max_bytes && is_mostly_deleted(file) && is_rewritable(file);
+        let is_oversized =
+            |file: &&LiveFile| cost(file) > max_bytes && has_many_deletes(file, deleted_percent) && is_rewritable(file);
         let oversized = live.data.iter().filter(is_oversized).max_by_key(|file| deleted_rows(file));
         plan.data.extend(oversized.map(|file| vec![file.clone()]));
 
@@ -109,10 +115,18 @@ impl Plan {
         plan
     }
 
-    /// Rewrites files with any deleted row. The first one may exceed the budget, so that each step makes progress.
-    pub(super) fn erasing(live: &LiveFiles, last_sequence_number: i64, max_bytes: u64) -> Self {
+    /// Rewrites files with any deleted row, or with a field for which `is_dropped` holds. The first one may exceed the
+    /// budget, so that each step makes progress.
+    pub(super) fn erasing(
+        live: &LiveFiles,
+        is_dropped: impl Fn(i32) -> bool,
+        last_sequence_number: i64,
+        max_bytes: u64,
+    ) -> Self {
         let is_due = |file: &&LiveFile| {
-            file.sequence_number <= last_sequence_number && !file.deletes.is_empty() && is_rewritable(file)
+            let has_hidden_values =
+                !file.deletes.is_empty() || file.file.metrics.column_sizes.iter().any(|(id, _)| is_dropped(*id));
+            file.sequence_number <= last_sequence_number && has_hidden_values && is_rewritable(file)
         };
 
         let mut plan = Self::default();
@@ -142,7 +156,14 @@ impl Plan {
         files.map(|file| file.id()).collect()
     }
 
-    fn add_partition(&mut self, mut files: Vec<&LiveFile>, cheap_bytes: u64, file_bytes: u64, budget: &mut Budget) {
+    fn add_partition(
+        &mut self,
+        mut files: Vec<&LiveFile>,
+        cheap_bytes: u64,
+        file_bytes: u64,
+        deleted_percent: u64,
+        budget: &mut Budget,
+    ) {
         files.sort_by_key(|file| cost(file));
         let small = files.iter().map(|file| cost(file)).take_while(|cost| *cost < file_bytes / 2);
         let mut count = tiers::mergeable(small, 0, cheap_bytes, file_bytes.min(budget.bytes));
@@ -164,7 +185,8 @@ impl Plan {
         let mut merged: Vec<&LiveFile> = files[..count].iter().copied().take_while(&mut affordable).collect();
         let mut bytes: u64 = merged.iter().map(|file| cost(file)).sum();
         let rest = &files[merged.len()..];
-        for file in rest.iter().copied().filter(|file| is_mostly_deleted(file)).filter(&mut affordable) {
+        for file in rest.iter().copied().filter(|file| has_many_deletes(file, deleted_percent)).filter(&mut affordable)
+        {
             if bytes + cost(file) <= file_bytes {
                 bytes += cost(file);
                 merged.push(file);
@@ -242,7 +264,7 @@ mod tests {
         }
 
         fn maintain(&mut self) {
-            let plan = Plan::new(&self.live, 64 << 20, 512 << 20, true);
+            let plan = Plan::new(&self.live, 64 << 20, 512 << 20, 30, true);
             assert!(plan.data.iter().flatten().map(cost).sum::<u64>() <= 64 << 20);
             for group in plan.data {
                 self.live.data.retain(|file| group.iter().all(|rewritten| rewritten.file.path != file.file.path));

@@ -35,8 +35,16 @@ impl Step<'_> {
         let Some(head) = table.metadata.head(options.branch) else { return Ok(()) };
         let (live, merges_deletes) = (table.live_files(options.branch)?, !table.metadata.is_version_3());
         let plan = match options.erasure {
-            Some(erasure) => Plan::erasing(&live, erasure.last_sequence_number, options.max_rewrite_bytes),
-            None => Plan::new(&live, options.max_rewrite_bytes, table.target_file_bytes(), merges_deletes),
+            Some(erasure) => {
+                // The ids of metadata columns, such as those of row lineage, are above all assigned ones.
+                let schema = table.metadata.schema()?;
+                let is_dropped = |id| id <= table.metadata.last_column_id && schema.field(id).is_none();
+                Plan::erasing(&live, is_dropped, erasure.last_sequence_number, options.max_rewrite_bytes)
+            }
+            None => {
+                let deleted_percent = table.properties().deleted_percent()?;
+                Plan::new(&live, options.max_rewrite_bytes, table.target_file_bytes(), deleted_percent, merges_deletes)
+            }
         };
         if plan.replaced(&live).is_empty() {
             return Ok(());

@@ -14,10 +14,11 @@ const TURN_WAITS: (u32, Duration) = (600, Duration::from_millis(100));
 /// The limit of [`Maintenance::undeleted`] (invariant 9). The search for orphan files finds further ones.
 const MAX_UNDELETED: usize = 10_000;
 
-/// Removes the values of deleted rows from the storage, whatever that costs. Repeat the step until it does nothing.
+/// Removes the values of deleted rows and dropped columns from the storage, whatever that costs. Repeat the step until
+/// it does nothing.
 #[derive(Clone, Copy, Debug)]
 pub struct Erasure {
-    /// Each data file up to this sequence number is rewritten if it has a deleted row.
+    /// Each data file up to this sequence number is rewritten if it has a deleted row or a dropped column.
     pub last_sequence_number: i64,
     /// The branch's snapshots expire if they were superseded before this time, unless a tag or another branch has them.
     pub superseded_before_ms: i64,

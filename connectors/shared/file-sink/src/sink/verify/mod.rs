@@ -13,4 +13,4 @@ mod shape;
 pub use cells::push as push_cell;
 pub use changes::{Image, RecordedChange, RecordedChanges, StoredChanges};
 pub use check::{StoredFiles, can_verify, verifier};
-pub use shape::AddedColumns;
+pub use shape::{AddedColumns, MissingColumn};

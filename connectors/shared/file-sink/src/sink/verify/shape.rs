@@ -15,16 +15,18 @@ pub struct AddedColumns {
     pub offset: String,
     /// The row that an update has replaced, in a table without a key.
     pub old_row: String,
-    commit_time: String,
+    /// When the change was committed.
+    pub commit_time: String,
 }
 
 /// Why no query can find a table's current rows.
 #[derive(Debug, thiserror::Error)]
 #[error("its files lack the column {0}, so they do not show the current rows; check the sink's transforms")]
-pub(super) struct MissingColumn(pub String);
+pub struct MissingColumn(pub String);
 
 impl AddedColumns {
-    pub(super) fn of(config: &Config) -> Self {
+    /// For the sink with this configuration.
+    pub fn of(config: &Config) -> Self {
         let prefix = config.get("transforms.changes.prefix").map_or("__", |prefix| prefix.trim());
         Self {
             operation: format!("{prefix}op"),
@@ -35,7 +37,7 @@ impl AddedColumns {
     }
 
     /// The layout of records with these schemas.
-    pub(super) fn layout(&self, table: &str, key: Option<&Schema>, row: &Schema) -> Result<Layout, MissingColumn> {
+    pub fn layout(&self, table: &str, key: Option<&Schema>, row: &Schema) -> Result<Layout, MissingColumn> {
         if row.field(&self.offset).is_none() {
             return Err(MissingColumn(self.offset.clone()));
         }

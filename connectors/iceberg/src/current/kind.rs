@@ -1,0 +1,41 @@
+//! Marks a current table, so that no sink converts it to a history or a history to it.
+
+use crate::config::Keys;
+use levada_connector_api::ConnectorError;
+use levada_iceberg::{DELETED_PERCENT, TableMetadata};
+use std::collections::BTreeMap;
+
+const KIND: &str = "levada.table-kind";
+const CURRENT: &str = "current";
+
+/// Every query reads all position deletes, and one of those costs it as much as many rows.
+const DEFAULT_DELETED_PERCENT: &str = "5";
+
+/// Completes the properties of a new current table.
+pub(crate) fn add_properties(properties: &mut BTreeMap<String, String>) {
+    mark(properties);
+    properties.entry(DELETED_PERCENT.to_owned()).or_insert_with(|| DEFAULT_DELETED_PERCENT.to_owned());
+}
+
+/// Adds the mark. Each commit sets it, because a user may have created the table.
+pub(crate) fn mark(properties: &mut BTreeMap<String, String>) {
+    properties.insert(KIND.to_owned(), CURRENT.to_owned());
+}
+
+/// Fails if the table is of another kind than the sink's.
+pub(crate) fn check_kind(metadata: &TableMetadata, keys: &Keys) -> Result<(), ConnectorError> {
+    let is_current = metadata.properties.get(KIND).is_some_and(|kind| kind == CURRENT);
+
+    let reason = match (is_current, keys.is_current()) {
+        (true, false) => {
+            "it is a current table, which needs preset=changes and iceberg.tables.upsert-mode-enabled=true"
+        }
+        (false, true) if !metadata.snapshots.is_empty() => {
+            "it has a history or another writer's rows, which iceberg.tables.upsert-mode-enabled=true would delete"
+        }
+        _ => return Ok(()),
+    };
+    Err(ConnectorError::config(format!(
+        "{reason}; give this sink another iceberg.catalog.warehouse or iceberg.tables.name-template"
+    )))
+}

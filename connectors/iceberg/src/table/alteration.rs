@@ -1,0 +1,191 @@
+//! The commit that changes the schema of a current table.
+//!
+//! One value can turn a decimal column into text. A refill would then reach every consumer of the topic, so the table
+//! converts its own rows instead.
+
+use super::{
+    Services, now_ms,
+    target::{Target, loaded},
+};
+use crate::{assignment::Assignment, current, error::Failure, row::replacement};
+use levada_connector_api::{ConnectorError, Value};
+use levada_iceberg::{Change, DataFile, Field, Schema, Table, Type, catalog::CatalogError, new_snapshot_id};
+use levada_java_compat::decimal;
+use std::sync::Arc;
+
+const ROWS_PER_REPORT: usize = 1 << 16;
+
+/// A new schema.
+pub(super) struct Alteration {
+    pub schema: Schema,
+    /// The indexes of the columns that get the text of a former one.
+    conversions: Vec<(usize, Field)>,
+    /// Whether the rows need no repair afterwards. Otherwise the commit has no offsets, by which a task that starts
+    /// after a crash finds the replaced column.
+    pub is_complete: bool,
+}
+
+impl Alteration {
+    pub(super) fn new(schema: Schema) -> Self {
+        Self { schema, conversions: Vec::new(), is_complete: false }
+    }
+
+    /// Plans to convert the decimal columns of `stored` that have become text. A decimal does not remember its trailing
+    /// zeros, so the text of one of the `id_fields` might not match later changes.
+    pub(super) fn convert_decimals(&mut self, stored: &Schema, id_fields: &[String]) {
+        let fields = &mut self.schema.fields;
+        let successor = |old: &Field| {
+            fields
+                .iter()
+                .position(|new| new.name == old.name && replacement::stays_text(new) && new.kind == Type::String)
+        };
+
+        let decimals = stored
+            .fields
+            .iter()
+            .filter(|old| matches!(old.kind, Type::Decimal { .. }) && !id_fields.contains(&old.name));
+        self.conversions = decimals.filter_map(|old| Some((successor(old)?, old.clone()))).collect();
+
+        // Replaced columns come last, so the indexes stay valid.
+        fields.retain(|field| self.conversions.iter().all(|(_, old)| old.id != field.id));
+    }
+
+    /// A column of `stored` whose successor has no values in the existing rows.
+    pub(super) fn emptied_column(&self, stored: &Schema) -> Option<String> {
+        let kept = stored.fields.iter().filter(|old| self.schema.field(old.id).is_some());
+        replacement::replaced_column(&Schema::new(kept.cloned().collect(), Vec::new()), &self.schema)
+    }
+
+    /// Commits it on top of the last load, unless another commit was first. The next load shows the outcome. The
+    /// table's buffer must be empty.
+    pub(super) fn commit(
+        &self,
+        target: &mut Target,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let table = loaded(target.table.as_ref())?;
+        let mut change = self.change(target, table);
+
+        let staged = self
+            .convert_rows(table, &target.branch, services, &mut change.added)
+            .and_then(|()| Ok(table.stage(&target.branch, &change, now_ms())?));
+        let mut staged = staged.inspect_err(|_| table.delete_files(&change.added))?;
+
+        let outcome = match staged.commit.use_schema(table.metadata(), &self.schema, true) {
+            Ok(()) => match services.catalog.commit(&target.ident, &staged.commit.requirements, &staged.commit.updates)
+            {
+                Ok(committed) => return target.refresh(committed, services, assignment),
+                Err(CatalogError::Unknown(_)) => return Ok(()),
+                Err(CatalogError::Conflict(_)) => Ok(()),
+                Err(error) => Err(error.into()),
+            },
+            Err(error) => Err(Failure::unfollowed(&error)),
+        };
+
+        table.discard(staged);
+        table.delete_files(&change.added);
+        outcome
+    }
+
+    /// Some readers take the schema of the last snapshot, so there is one even if no file changes.
+    fn change(&self, target: &Target, table: &Table) -> Change {
+        // Only a commit of rows may take over the offsets of another cluster.
+        let has_own_offsets = target.offsets.origin.as_ref() == target.history.as_ref().map(|history| &history.origin);
+
+        let mut change = if self.is_complete && has_own_offsets {
+            target.offsets.clone().into_change(table.metadata(), &target.offsets_key)
+        } else {
+            Change { snapshot_id: new_snapshot_id(), ..Change::default() }
+        };
+        change.remove_all = !self.conversions.is_empty();
+        current::mark(&mut change.set_properties);
+        change
+    }
+
+    /// Writes each data file again. The new ones are in `written` even after a failure.
+    fn convert_rows(
+        &self,
+        table: &Table,
+        branch: &str,
+        services: &Services,
+        written: &mut Vec<DataFile>,
+    ) -> Result<(), Failure> {
+        if self.conversions.is_empty() {
+            return Ok(());
+        }
+
+        let mut fields = self.schema.fields.clone();
+        for (index, old) in &self.conversions {
+            fields[*index] = old.clone();
+        }
+
+        let files = table.live_files(branch)?.data;
+        let total = files.iter().map(|live| live.file.record_count as usize).sum();
+        let mut done = 0_usize;
+
+        for live in files {
+            let deleted = table.deleted_positions(&live)?;
+            let mut reader = table.read(&live.file, &fields)?;
+            let mut writer = table.data_writer(&self.schema, live.file.spec_id, live.file.partition.clone())?;
+
+            while let Some((position, mut row)) = reader.next_row()? {
+                if done.is_multiple_of(ROWS_PER_REPORT) {
+                    services.report_step("converting", done, total);
+                    if services.context.cancelled() {
+                        return Err(ConnectorError::cancelled().into());
+                    }
+                }
+                done += 1;
+
+                if !deleted.contains(position) {
+                    for (index, old) in &self.conversions {
+                        row[*index] = text(&row[*index], &old.kind, services.settings.keys.decimal_scale);
+                    }
+                    writer.write(&row)?;
+                }
+            }
+
+            if writer.rows() > 0 {
+                written.push(writer.finish()?);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Attempts to change the schema while others commit too.
+const MAX_ATTEMPTS: usize = 10;
+
+/// Commits what `plan` derives from the table's latest version, until that is nothing.
+pub(super) fn alter(
+    target: &mut Target,
+    services: &Services,
+    assignment: &Assignment,
+    plan: impl Fn(&mut Target) -> Result<Option<Alteration>, Failure>,
+) -> Result<(), Failure> {
+    // A merge would make a long conversion start again.
+    let turns = Arc::clone(&target.turns);
+    let _turn = turns.wait(services.context.cancelled());
+
+    for _ in 0..MAX_ATTEMPTS {
+        target.reload(services, assignment)?;
+        let Some(alteration) = plan(target)? else { return Ok(()) };
+        alteration.commit(target, services, assignment)?;
+    }
+    Err(ConnectorError::retriable("its schema could not be changed because of concurrent commits").into())
+}
+
+/// The text of a stored decimal. A column with the `padded_scale` has added zeros to its numbers.
+fn text(value: &Value, kind: &Type, padded_scale: i32) -> Value {
+    let (Value::Bytes(unscaled), Type::Decimal { scale, .. }) = (value, kind) else { return Value::Null };
+
+    let mut digits = Vec::new();
+    decimal::write_plain(unscaled, *scale as i32, &mut digits);
+    let digits = String::from_utf8_lossy(&digits);
+
+    if *scale > 0 && *scale as i32 == padded_scale {
+        return Value::string(digits.trim_end_matches('0').trim_end_matches('.'));
+    }
+    Value::string(&*digits)
+}

@@ -1,0 +1,305 @@
+//! Takes the changes of a current table, and lets it follow the columns and the key of its source table.
+//!
+//! The buffer is committed before either changes. So all its operations have one identity, and no replay brings an
+//! earlier schema back.
+
+use super::{
+    Services, TableSink,
+    alteration::{Alteration, alter},
+    buffer::Kind,
+    history::Loss,
+    target::{Target, loaded},
+};
+use crate::{
+    assignment::{Assignment, Slot},
+    current::{self, LoadedKeys, Shape},
+    error::{Failure, Rejection},
+    event::{Action, Event},
+    index::KeyIndex,
+    row::{
+        Effect, Identity,
+        following::{self, Rules},
+    },
+};
+use levada_connector_api::Diagnostic;
+use levada_iceberg::{Field, Schema};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+const MAX_SHAPES: usize = 16;
+/// A column that the last record still had is dropped only after this time without records. The sink may be behind the
+/// database, and the worker's list of former columns may be behind the return of one.
+const QUIET: Duration = Duration::from_secs(5);
+const DROP_RETRY: Duration = Duration::from_secs(30);
+/// The subject of the finding that a column could not be dropped.
+const UNDROPPED: &str = "undropped";
+
+/// How the records of a current table map to it.
+#[derive(Default)]
+pub(super) struct Binding {
+    /// The shapes that need no change of `schema` or of the id columns. The last record has the first one.
+    shapes: Vec<Shape>,
+    schema: Option<Arc<Schema>>,
+    /// The id columns of the buffer and of the key index.
+    indexed: Vec<Field>,
+    operation_field: usize,
+    /// Since when no record has arrived, once that has been checked.
+    quiet_since: Option<Instant>,
+    drop_failed_at: Option<Instant>,
+}
+
+impl Binding {
+    #[inline]
+    fn selects(&mut self, event: &Event<'_>, schema: &Arc<Schema>) -> bool {
+        let found = self.shapes.iter().position(|shape| shape.fits(event));
+        if let Some(index @ 1..) = found {
+            self.shapes.swap(0, index);
+        }
+        found.is_some() && self.has_schema(schema)
+    }
+
+    fn has_schema(&self, schema: &Arc<Schema>) -> bool {
+        self.schema.as_ref().is_some_and(|own| Arc::ptr_eq(own, schema))
+    }
+}
+
+impl TableSink {
+    /// Buffers the operations of a change row.
+    pub(super) fn buffer_change(
+        &mut self,
+        target: &mut Target,
+        plain: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let settings = &services.settings;
+        let event =
+            &Event { action: current::action(plain.row, settings, &mut self.binding.operation_field)?, ..*plain };
+        self.binding.quiet_since = None;
+
+        if event.action == Action::Truncate {
+            return self.truncate(target, event, slot, services, assignment);
+        }
+
+        // A value may need another column, even if earlier records of its shape did not.
+        let is_bound = self.binding.selects(event, target.mapper.schema());
+        let mut effect = match is_bound.then(|| target.mapper.map_change(event, settings)) {
+            Some(Ok(effect)) => effect,
+            _ => {
+                self.bind(target, event, services, assignment)?;
+                target.mapper.map_change(event, settings)?
+            }
+        };
+
+        self.report_unwritten(&target.mapper);
+        self.number_change(target, event, assignment.get(slot), settings)?;
+
+        if let (Effect::Upsert { key, .. }, Some(known)) = (&effect, &mut target.loaded_keys)
+            && known.insert(*key, target.mapper.integer_id())
+        {
+            effect = Effect::Append;
+        }
+        self.push(target, effect, event, slot, &settings.keys, assignment)
+    }
+
+    fn truncate(
+        &mut self,
+        target: &mut Target,
+        event: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        self.number_change(target, event, assignment.get(slot), &services.settings)?;
+        self.push(target, Effect::Truncate, event, slot, &services.settings.keys, assignment)?;
+
+        self.binding.shapes.clear();
+        target.unreported_loss = None;
+        target.index = KeyIndex::new(Arc::clone(&services.pages));
+
+        // No row may follow that shows the columns.
+        self.follow(target, event, None, services, assignment)
+    }
+
+    /// Gives the table the columns and the identity that an event needs.
+    fn bind(
+        &mut self,
+        target: &mut Target,
+        event: &Event<'_>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let shape = Shape::of(event, &services.settings)?;
+        if target.table.is_none() {
+            target.reload(services, assignment)?;
+        }
+        self.follow(target, event, Some(&shape), services, assignment)?;
+
+        let id_fields = id_fields(target, &shape, services)?;
+        if id_fields != self.binding.indexed || shape.has_key == target.mapper.is_keyless() {
+            // After a restart, a truncation should not be committed without the rows that follow it.
+            if target.buffer.operations.iter().any(|operation| operation.kind != Kind::Truncate) {
+                self.flush(target, services, assignment)?;
+            }
+            target.index = KeyIndex::new(Arc::clone(&services.pages));
+            target.loaded_keys = None;
+        }
+
+        let ids = id_fields.iter().map(|field| field.id).collect();
+        target.mapper.identify_by(if shape.has_key { Identity::Key(ids) } else { Identity::Row(ids) });
+        if shape.has_key && is_empty(target)? {
+            target.loaded_keys = Some(LoadedKeys::default());
+        }
+
+        let binding = &mut self.binding;
+        let is_current = binding.has_schema(target.mapper.schema());
+        binding
+            .shapes
+            .retain(|other| is_current && other.has_key == shape.has_key && other.id_fields == shape.id_fields);
+        binding.shapes.truncate(MAX_SHAPES - 1);
+        binding.shapes.insert(0, shape);
+        binding.schema = Some(Arc::clone(target.mapper.schema()));
+        binding.indexed = id_fields;
+        Ok(())
+    }
+
+    /// Changes the schema if an event needs that. A truncation has no `shape`.
+    fn follow(
+        &mut self,
+        target: &mut Target,
+        event: &Event<'_>,
+        shape: Option<&Shape>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let keys = &services.settings.keys;
+        let old_row = shape.and_then(|shape| shape.old_row(&services.settings));
+        let needed = |target: &Target, last_field_id| -> Result<_, Failure> {
+            let rules = Rules { keys, old_row, is_empty: is_empty(target)?, last_field_id };
+            Ok(following::follow(target.mapper.schema(), event.row, rules)?)
+        };
+        if !keys.evolve || needed(target, target.mapper.schema().highest_field_id())?.is_none() {
+            return Ok(());
+        }
+
+        self.flush(target, services, assignment)?;
+
+        // The id columns may be among those that an empty table loses.
+        self.binding.schema = None;
+        target.mapper.forget_id_columns();
+
+        alter(target, services, assignment, |target| {
+            let table = loaded(target.table.as_ref())?;
+            let Some(schema) = needed(target, table.metadata().last_column_id)? else { return Ok(None) };
+            let live = table.live_files(&target.branch)?;
+            let stored = target.mapper.schema();
+
+            let mut alteration = Alteration::new(schema);
+            if let Some(shape) = shape.filter(|_| !live.has_equality_deletes()) {
+                alteration.convert_decimals(stored, &shape.id_fields);
+            }
+
+            // The refill's truncation drops the replaced column. An archive gets none, and so keeps its values.
+            match alteration.emptied_column(stored).filter(|_| !live.data.is_empty()) {
+                Some(column) => target.unreported_loss = Some(Loss::ReplacedColumn(column)),
+                None => alteration.is_complete = true,
+            }
+            Ok(Some(alteration))
+        })
+    }
+
+    /// Reports a loss that no truncation has followed. In a backlog, the source's own repair usually comes first.
+    pub(crate) fn report_loss(&mut self) {
+        if let Some(target) = &mut self.target
+            && let Some((loss, history)) = target.unreported_loss.take().zip(target.history.as_ref())
+        {
+            self.findings.insert("loss", history.gap(&loss, &self.ident));
+        }
+    }
+
+    /// Keeps the keys of a running read if they fit into `budget_bytes`, which they reduce.
+    pub(crate) fn limit_loaded_keys(&mut self, budget_bytes: &mut usize, now: Instant) {
+        if let Some(target) = &mut self.target {
+            target.loaded_keys.take_if(|known| !known.is_useful(now) || known.memory_bytes() > *budget_bytes);
+            *budget_bytes -= target.loaded_keys.as_ref().map_or(0, LoadedKeys::memory_bytes);
+        }
+    }
+
+    /// Drops the columns that the source table has lost. A failure loses no data, so it is only reported.
+    pub(crate) fn drop_former_columns(&mut self, former: &[String], services: &Services, assignment: &Assignment) {
+        let now = Instant::now();
+        if self.binding.drop_failed_at.is_some_and(|at| now < at + DROP_RETRY) {
+            return;
+        }
+
+        self.findings.remove(UNDROPPED);
+        let due = self.due_columns(former, now, services);
+        let Some(mut target) = self.target.take_if(|_| !due.is_empty()) else { return };
+
+        let outcome = self.flush(&mut target, services, assignment).and_then(|()| {
+            alter(&mut target, services, assignment, |target| {
+                let mut schema = Schema::clone(target.mapper.schema());
+                let dropped = schema.fields.extract_if(.., |field| due.contains(&field.id)).count();
+                Ok((dropped > 0).then(|| Alteration::new(schema)))
+            })
+        });
+        self.target = Some(target);
+
+        if let Err(failure) = outcome {
+            let text = format!(
+                "a former column could not be dropped, which is tried again: {}",
+                failure.of_table(&self.ident).message
+            );
+            self.findings.insert(UNDROPPED, Diagnostic::note(text));
+            self.binding.drop_failed_at = Some(now);
+        }
+    }
+
+    /// The ids of the `former` columns that can be dropped now.
+    fn due_columns(&mut self, former: &[String], now: Instant, services: &Services) -> Vec<i32> {
+        let settings = &services.settings;
+        let is_quiet = now >= *self.binding.quiet_since.get_or_insert(now) + QUIET;
+        let Some(target) = self.target.as_ref().filter(|_| !former.is_empty()) else { return Vec::new() };
+
+        let added = [&settings.added.operation, &settings.added.commit_time, &settings.added.offset];
+        let is_due = |field: &&Field| {
+            // A user's transform may give another column that name, which only a record shows.
+            let is_absent = self.binding.shapes.first().is_some_and(|last| last.row.field(&field.name).is_none());
+            let is_unused = is_absent || (is_quiet && settings.knows_histories);
+
+            // A truncation follows the loss of an id column.
+            is_unused && !added.contains(&&field.name) && self.binding.indexed.iter().all(|id| id.id != field.id)
+        };
+
+        let listed = target.mapper.schema().fields.iter().filter(|field| former.contains(&field.name));
+        listed.filter(is_due).map(|field| field.id).collect()
+    }
+}
+
+/// The columns that identify the rows of a shape.
+fn id_fields(target: &Target, shape: &Shape, services: &Services) -> Result<Vec<Field>, Rejection> {
+    let mut fields = Vec::new();
+    for name in &shape.id_fields {
+        match target.mapper.column_of(name, &services.settings.keys) {
+            Some(column) => fields.push(target.mapper.schema().fields[column].clone()),
+            None if shape.has_key => {
+                return Err(Rejection::new(format!(
+                    "the table lacks key column `{name}`; set iceberg.tables.evolve-schema-enabled=true"
+                )));
+            }
+            None => {}
+        }
+    }
+    Ok(fields)
+}
+
+/// Whether the table certainly has no row after the buffered operations.
+fn is_empty(target: &Target) -> Result<bool, Failure> {
+    if let Some(last) = target.buffer.operations.last() {
+        return Ok(last.kind == Kind::Truncate);
+    }
+    Ok(loaded(target.table.as_ref())?.live_files(&target.branch)?.data.is_empty())
+}

@@ -1,0 +1,118 @@
+//! The work that a task's tables need even without records: erasure, and dropping the columns that a source has lost.
+
+use crate::{
+    assignment::Assignment,
+    error::Failure,
+    lane::Lane,
+    table::{Maintainer, Services, TableSink, fingerprint},
+};
+use levada_connector_api::Diagnostic;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The memory for the keys of all running reads (invariant 9).
+const LOADED_KEYS_BYTES: usize = 32 << 20;
+const SEARCH_RETRY: Duration = Duration::from_secs(60);
+
+type Lanes = BTreeMap<Arc<str>, Lane>;
+
+/// The state of that work in one task.
+#[derive(Default)]
+pub(crate) struct Upkeep {
+    /// The current tables of the topics that have no lane, because only a record shows their names after a user's
+    /// transforms. They are only erased.
+    idle: BTreeMap<Arc<str>, Vec<TableSink>>,
+    failed_search: Option<(Instant, Diagnostic)>,
+}
+
+impl Upkeep {
+    pub(crate) fn run(
+        &mut self,
+        lanes: &mut Lanes,
+        maintainer: &mut Maintainer,
+        services: &Services,
+        assignment: &Assignment,
+    ) {
+        let keys = &services.settings.keys;
+        if keys.is_current() {
+            follow_sources(lanes, services, assignment);
+        }
+
+        let Some(limit_ms) = keys.erase_within_ms else { return };
+        if keys.is_current() && self.failed_search.as_ref().is_none_or(|(at, _)| at.elapsed() >= SEARCH_RETRY) {
+            self.failed_search = self.find_idle(lanes, services, assignment).err().map(|failure| {
+                let text = format!(
+                    "an erasure has failed, and is tried again within a minute: {}",
+                    failure.of_table("of an idle topic").message
+                );
+                (Instant::now(), Diagnostic::note(text))
+            });
+        }
+
+        for table in lanes.values().map(|lane| &lane.table).chain(self.idle.values().flatten()) {
+            table.erase_within(Duration::from_millis(limit_ms.unsigned_abs()), maintainer);
+        }
+    }
+
+    pub(crate) fn finding(&self) -> Option<Diagnostic> {
+        self.failed_search.as_ref().map(|(_, finding)| finding.clone())
+    }
+
+    /// Recognizes the tables by the fingerprints in the consumer group's offsets.
+    fn find_idle(&mut self, lanes: &Lanes, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let mut wanted: Vec<_> = assignment.iter().map(|(_, owned)| owned).collect();
+        wanted.retain(|owned| !owned.table_offsets.is_empty() && !lanes.contains_key(&owned.partition.topic));
+
+        let topics: BTreeSet<_> = wanted.iter().map(|owned| &owned.partition.topic).collect();
+        self.idle.retain(|topic, _| topics.contains(topic));
+
+        wanted.retain(|owned| !self.idle.contains_key(&owned.partition.topic));
+        if wanted.is_empty() {
+            return Ok(());
+        }
+
+        let mut listed = BTreeMap::new();
+        for ident in services.catalog.list_tables()? {
+            listed.insert(fingerprint(&ident, &services.settings.table(&ident.to_string()).branch), ident);
+        }
+
+        // One table's failure must not keep the others from being erased.
+        let mut outcome = Ok(());
+        for owned in wanted {
+            let topic = &owned.partition.topic;
+            let idents = owned.table_offsets.keys().filter_map(|fingerprint| listed.get(fingerprint));
+            let mut tables: Vec<_> = idents.map(|ident| TableSink::of_topic(topic, ident.clone(), services)).collect();
+
+            match tables.iter_mut().try_for_each(|table| table.load(services, assignment)) {
+                Ok(()) => {
+                    tables.iter_mut().for_each(TableSink::release_metadata);
+                    self.idle.insert(Arc::clone(topic), tables);
+                }
+                Err(failure) => outcome = Err(failure),
+            }
+        }
+        outcome
+    }
+}
+
+fn follow_sources(lanes: &mut Lanes, services: &Services, assignment: &Assignment) {
+    let keys = &services.settings.keys;
+    let may_drop = keys.evolve && keys.drops_columns && !services.context.cancelled();
+    let former = if may_drop { services.context.former_columns() } else { BTreeMap::new() };
+
+    let started = Instant::now();
+    let mut budget_bytes = LOADED_KEYS_BYTES;
+    for (topic, lane) in lanes {
+        // A lane outlives its partition, and then belongs to another task.
+        let is_writing = lane.outage.is_none() && !assignment.of_topic(Some(topic)).is_empty();
+        if is_writing && started.elapsed() <= keys.commit_timeout {
+            lane.table.drop_former_columns(former.get(&**topic).map_or(&[], Vec::as_slice), services, assignment);
+        }
+
+        lane.table.report_loss();
+        lane.table.limit_loaded_keys(&mut budget_bytes, started);
+    }
+}

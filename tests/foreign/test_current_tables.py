@@ -1,0 +1,212 @@
+"""Current Iceberg tables from a source with `preset=changes`: their rows, their columns, and erasure."""
+import contextlib
+import json
+import pathlib
+from decimal import Decimal
+from typing import Any
+
+import fastavro
+import pyarrow.parquet
+import pytest
+
+import levada
+import postgres
+from change_files import eventually
+from iceberg_readers import Warehouse, duckdb_query, with_java
+from test_changes import FILES, create, database, pg, source  # noqa: F401
+from test_changes_edges import cli
+from test_changes_iceberg import GUIDE
+from test_changes_verify import DIFFERENT, EQUAL, counts, verify
+
+CURRENT = json.loads(GUIDE.split("## Current tables")[1].split("--json '")[1].split("'")[0])["config"]
+ADDED = ["__op", "__commit_time", "__offset"]
+# With this target size, every file counts as large, and ordinary maintenance leaves it alone.
+ERASURE = {"iceberg.maintenance.erase-within-ms": "1500", "iceberg.tables.write-props.write.target-file-size-bytes": "2000"}
+
+
+class Tables:
+    """A source `shop`, and the guide's sink as `lake`."""
+
+    def __init__(self, daemon: levada.Daemon, shop: dict[str, str], keys: dict[str, str] | None = None, schema: str = "public") -> None:
+        self.daemon = daemon
+        self.namespace = f"shop.{schema}"
+        self.warehouse = Warehouse(str(daemon.directory / "current"))
+        self.worker = create(daemon, shop=shop, lake=CURRENT | {"iceberg.control.commit.interval-ms": "200"} | (keys or {}))
+
+    def query(self, table: str, sql: str) -> list[tuple[Any, ...]] | str:
+        """The rows, or DuckDB's error while the table is missing."""
+        try:
+            return [tuple(row.values()) for row in duckdb_query(self.warehouse, f"{self.namespace}.{table}", sql).to_pylist()]
+        except AssertionError as error:
+            return str(error)
+
+    def expect(self, table: str, rows: list[tuple[Any, ...]]) -> None:
+        sql = f"SELECT * EXCLUDE ({', '.join(ADDED)}) FROM {{table}} ORDER BY ALL"
+        eventually(lambda: self.query(table, sql), rows, self.worker)
+
+    def wait_until_complete(self) -> None:
+        done = cli(self.daemon, "freshness", "lake", "--until", "now", "--wait", "100s")
+        assert done.returncode == 0, done.stdout + cli(self.daemon, "why").stdout
+
+    def expect_stored(self, words: set[str], among: set[str]) -> None:
+        """Waits until the data files and the manifests have only these words."""
+        def stored() -> set[str] | None:
+            root = pathlib.Path(self.warehouse.location)
+
+            # A file may be incomplete, or be deleted meanwhile.
+            with contextlib.suppress(OSError, ValueError, EOFError):
+                text = "".join(str(pyarrow.parquet.read_table(file).to_pydict()) for file in root.glob("**/*.parquet"))
+                for file in root.glob("**/*.avro"):
+                    with file.open("rb") as manifest:
+                        text += str(list(fastavro.reader(manifest)))
+                return {word for word in among if word in text}
+            return None
+
+        eventually(stored, words, self.worker)
+
+
+def test_the_tables_have_the_rows_and_columns_of_the_database(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("""CREATE TABLE t ("the id" int PRIMARY KEY, note text, price numeric); INSERT INTO t VALUES (1, 'a', 1.5), (2, 'b', 20), (3, 'c', 3);
+              CREATE TABLE bag (n numeric); ALTER TABLE bag REPLICA IDENTITY FULL; INSERT INTO bag VALUES (1), (1), (2)""")
+    tables = Tables(daemons(), source(pg))
+    eventually(lambda: tables.query("t", "SELECT sum(price) FROM {table}"), [(Decimal("24.5"),)], tables.worker)
+    tables.expect("bag", [(1,), (1,), (2,)])
+
+    pg.sql("""ALTER TABLE t DROP note; UPDATE t SET "the id" = 4, price = 1 / 3.0 WHERE "the id" = 3;
+              UPDATE bag SET n = 3 WHERE ctid = '(0,1)'; DELETE FROM bag WHERE n = 2""")
+    tables.expect("t", [(1, "1.5"), (2, "20"), (4, "0.33333333333333333333")])
+    tables.expect("bag", [(1,), (3,)])
+    assert counts(verify(tables.daemon, EQUAL, "--show-values")) == {"t": 3, "bag": 2}
+
+    rows = tables.warehouse.load("shop.public.t").scan().to_arrow().sort_by("the id")
+    assert rows.column_names == ["the id", "price", *ADDED]
+    assert rows["__op"].to_pylist() == ["r", "r", "c"], "the table was read again"
+
+    create(tables.daemon, files=FILES | {"path": "lake"})
+    nested = tables.worker.create("nested", CURRENT | {"iceberg.catalog.warehouse": "lake/shop.public.t/current"})
+    assert nested.status == 400
+    assert "in the folder shop.public.t of sink files" in nested.text
+
+
+def test_values_leave_the_files_and_the_manifests(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    words = {"a removed", "z replaced", "m kept", "unwanted"}
+    pg.sql("""CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, 'a removed'), (2, 'z replaced');
+              INSERT INTO t SELECT generate_series(3, 100), 'm kept';
+              CREATE TABLE idle (id int PRIMARY KEY, extra text); INSERT INTO idle VALUES (1, 'unwanted')""")
+    tables = Tables(daemons(), source(pg), ERASURE)
+    tables.expect_stored(words, words)
+
+    pg.sql("DELETE FROM t WHERE id = 1; UPDATE t SET name = 'new' WHERE id = 2; ALTER TABLE idle DROP extra")
+    tables.expect_stored({"m kept"}, words)
+    tables.expect("idle", [(1,)])
+
+
+@pytest.mark.slow
+def test_an_idle_table_behind_a_router_is_erased_after_a_restart(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("CREATE TABLE t (name text PRIMARY KEY); INSERT INTO t VALUES ('kept'), ('unwanted')")
+    router = {"transforms": "changes,r", "transforms.r.type": "RegexRouter", "transforms.r.regex": ".+", "transforms.r.replacement": "$0_x"}
+    tables = Tables(daemons(), source(pg), router)
+    tables.expect("t_x", [("kept",), ("unwanted",)])
+
+    pg.sql("DELETE FROM t WHERE name = 'unwanted'")
+    tables.wait_until_complete()
+
+    assert tables.worker.call("PATCH", "/connectors/lake/config", ERASURE).status == 200
+    tables.expect_stored({"kept"}, {"kept", "unwanted"})
+
+
+@pytest.mark.slow
+def test_excluded_renamed_and_replaced_columns_leave(daemons: Any, database: Any) -> None:  # noqa: F811
+    database.sql("CREATE TABLE copy.t (id int PRIMARY KEY, a int, b int, c int); INSERT INTO copy.t VALUES (1, 2, 3, 4)")
+    tables = Tables(daemons(), source(database), schema="copy")
+    tables.expect("t", [(1, 2, 3, 4)])
+
+    assert tables.worker.call("PATCH", "/connectors/shop/config", {"column.exclude.list": "copy.t.c"}).status == 200
+    tables.expect("t", [(1, 2, 3)])
+
+    database.sql("ALTER TABLE copy.t RENAME COLUMN a TO d")
+    tables.wait_until_complete()
+    tables.expect("t", [(1, 2, 3)])
+
+    database.sql("ALTER TABLE copy.t " + ("ALTER b TYPE text" if isinstance(database, postgres.Server) else "MODIFY b text"))
+    tables.expect("t", [(1, 2, "3")])
+    assert tables.warehouse.load("shop.copy.t").schema().column_names == ["id", "d", "b", *ADDED]
+
+
+@pytest.mark.slow
+def test_an_archive_keeps_its_columns(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("""CREATE TABLE t (id int PRIMARY KEY, a int) PARTITION BY LIST (id); CREATE TABLE plain (LIKE t INCLUDING ALL);
+              CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); CREATE TABLE t2 PARTITION OF t DEFAULT;
+              INSERT INTO t VALUES (1, 10); INSERT INTO plain VALUES (1, 10)""")
+    tables = Tables(daemons(), source(pg, **{"archive.dropped.partitions": "true"}))
+    tables.wait_until_complete()
+
+    pg.sql("DROP TABLE t1; ALTER TABLE t DROP a; INSERT INTO t VALUES (2); ALTER TABLE plain DROP a")
+    tables.expect("plain", [(1,)])
+    tables.wait_until_complete()
+    tables.expect("t", [(1, 10), (2, None)])
+
+
+@pytest.mark.slow
+def test_a_comparison_repairs_without_a_truncation(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)")
+    tables = Tables(daemons(), source(pg))
+    tables.wait_until_complete()
+
+    pg.sql("UPDATE t SET n = 0 WHERE id = 2; UPDATE t SET n = 2 WHERE id = 2")
+    pg.sql("ALTER TABLE t ALTER n TYPE bigint USING CASE id WHEN 3 THEN 30 ELSE n END")
+    tables.expect("t", [(1, 1), (2, 2), (3, 30)])
+    assert tables.query("t", "SELECT __op FROM {table} WHERE id = 2") == [("u",)]
+
+    (rows,) = with_java(tables.warehouse, "shop.public.t", ["true"])
+    assert rows.sort_by("id")["n"].to_pylist() == [1, 2, 30]
+
+
+@pytest.mark.slow
+def test_two_rows_with_one_key_are_a_difference(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1), (2, 2)")
+    tables = Tables(daemons(), source(pg), {"resync.automatic": "false"})
+    tables.wait_until_complete()
+
+    # The update has another key, so it replaces no row.
+    pg.sql("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD k int NOT NULL DEFAULT 0, ADD PRIMARY KEY (id, k)")
+    pg.sql("UPDATE t SET n = 3 WHERE id = 1")
+    eventually(lambda: tables.query("t", "SELECT count(*) FROM {table}"), [(3,)], tables.worker)
+    pg.sql("ALTER TABLE t DROP k, ADD PRIMARY KEY (id)")
+    assert counts(verify(tables.daemon, DIFFERENT)) == {"t": 3}
+
+
+@pytest.mark.slow
+def test_the_remedies_of_stopped_tables_work(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("""CREATE TABLE bag (n int); ALTER TABLE bag REPLICA IDENTITY FULL; INSERT INTO bag VALUES (1);
+              CREATE TABLE t (name text PRIMARY KEY); INSERT INTO t VALUES ('a'), ('b')""")
+    old_rows = "transforms.changes.keyless.old.rows"
+    tables = Tables(daemons(), source(pg, **{"column.mask.with.3.chars": "public.t.name"}), {old_rows: "false"})
+    tables.expect("bag", [(1,)])
+
+    pg.sql("UPDATE bag SET n = 2")
+    for text in (f"lacks `__before`; set {old_rows}=true", "the mask of key column `name`"):
+        eventually(lambda text=text: text in tables.worker.get("/v1/connectors/lake/health").text, True, tables.worker)
+
+    assert tables.worker.call("PATCH", "/connectors/lake/config", {old_rows: "true"}).status == 200
+    tables.expect("bag", [(2,)])
+
+    assert tables.worker.call("PATCH", "/connectors/shop/config", {"column.mask.with.3.chars": None}).status == 200
+    assert tables.worker.call("PATCH", "/connectors/lake/config", {"errors.tolerance": "all"}).status == 200
+    tables.expect("t", [("a",), ("b",)])
+
+
+@pytest.mark.slow
+def test_a_resync_replaces_a_missing_data_file(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1), (2, 2)")
+    tables = Tables(daemons(), source(pg))
+    tables.wait_until_complete()
+
+    for file in pathlib.Path(tables.warehouse.location).glob("**/*.parquet"):
+        file.unlink()
+    pg.sql("UPDATE t SET n = 3 WHERE id = 1")
+    eventually(lambda: ".parquet" in tables.worker.get("/v1/connectors/lake/health").text, True, tables.worker)
+
+    done = cli(tables.daemon, "resync", "shop", "public.t")
+    assert done.returncode == 0, done.stdout + done.stderr
+    tables.expect("t", [(1, 3), (2, 2)])
