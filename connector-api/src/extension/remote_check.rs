@@ -17,7 +17,7 @@ use bytes::Bytes;
 use serde_json::Value as Json;
 use std::{
     cell::RefCell,
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -171,6 +171,17 @@ impl SourceCheck for RemoteCheck {
 
             events.into_iter().zip(rows).try_for_each(|(event, row)| each(event, row))
         })
+    }
+
+    fn samples(&mut self, tables: &[String]) -> Result<BTreeMap<String, Option<SourceRecord>>> {
+        let request = calls::Samples { tables: tables.to_vec() };
+        let Some((sampled, data)) = request.call_with_data(&[], &self.send)? else { return Ok(BTreeMap::new()) };
+
+        let mut events = batch_codec::read_source(data)?.records.into_iter();
+        if sampled.iter().filter(|(_, has_row)| *has_row).count() != events.len() {
+            return Err(malformed(calls::Samples::NAME));
+        }
+        Ok(sampled.into_iter().map(|(table, has_row)| (table, if has_row { events.next() } else { None })).collect())
     }
 
     fn example(&mut self, table: &str) -> Result<SourceRecord> {

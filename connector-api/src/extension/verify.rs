@@ -52,6 +52,9 @@ crate::declare_extensions! {
     /// Begins the scan of a source's table.
     pub ScanSource = "verify.scan_source" { table: String, page_rows: usize } -> ();
 
+    /// The sampled tables, each with whether it has a row. The data is a source batch with the events of those rows.
+    pub Samples = "verify.samples" { tables: Vec<String> } -> Vec<(String, bool)>;
+
     /// The data of the response is a source batch with the event of an invented row.
     pub Example = "verify.example" { table: String } -> ();
 

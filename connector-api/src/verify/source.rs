@@ -4,6 +4,7 @@ use super::{Column, Row, Symptom};
 use crate::{ConnectorError, Result, Setting, SourceOffset, SourcePartition, SourceRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use std::collections::BTreeMap;
 
 /// The header of the events that a repair produces.
 pub const REPAIR_HEADER: &str = "__levada.repair";
@@ -82,6 +83,12 @@ pub trait SourceCheck: Send {
         page_rows: usize,
         each: &mut dyn FnMut(SourceRecord, Row) -> Result<()>,
     ) -> Result<()>;
+
+    /// The snapshot event of any one row of each table, or `None` for an empty table. The caller scans the tables that the
+    /// result omits, so this only saves round trips.
+    fn samples(&mut self, _tables: &[String]) -> Result<BTreeMap<String, Option<SourceRecord>>> {
+        Ok(BTreeMap::new())
+    }
 
     /// The snapshot event of an invented row, which shows where the rows of an empty table would go.
     fn example(&mut self, table: &str) -> Result<SourceRecord>;

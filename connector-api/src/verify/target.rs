@@ -60,6 +60,8 @@ pub struct FileCoverage {
     pub complete: Vec<Range<i64>>,
     /// The range of the last file that is known to be missing.
     pub missing: Option<Range<i64>>,
+    /// Whether the table's view fails without that file, even if the other files have all current rows.
+    pub fails_view: bool,
 }
 
 /// How far a sink's target has the records of a topic partition.
@@ -105,7 +107,7 @@ pub trait TargetCheck: Send {
     }
 
     /// Like [`Self::scan`], but passes each change with its position in the table's history. Changes may come in any
-    /// order, and more than once.
+    /// order, and more than once. Those before a truncation may be left out.
     fn scan_changes(
         &mut self,
         layout: &Layout,
@@ -137,7 +139,7 @@ pub trait TargetCheck: Send {
     }
 
     /// Compares the definition of a table that [`Self::scan`] has read with its source's. Only a sink that keeps these equal
-    /// has findings.
+    /// has findings. It follows the scans of all tables, and may fail in their place if a table has changed.
     fn compare_catalog(&mut self, _layout: &Layout) -> Result<Vec<CatalogFinding>> {
         Ok(Vec::new())
     }

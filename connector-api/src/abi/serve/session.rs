@@ -9,7 +9,7 @@ use crate::{
         verify::{
             Barrier, BarrierSignal, Causes, CompareCatalog, EffectHead, EndScan, Example, FindLostPosition,
             GetFileCoverage, HasPendingCascades, HasReached, HasRepaired, NextPage, Opened, PendingWork, Project,
-            Projected, RepairSignal, Reread, ScanSource, ScanTarget, Tables,
+            Projected, RepairSignal, Reread, Samples, ScanSource, ScanTarget, Tables,
         },
     },
     verify::{Effect, Layout, SourceCheck, TargetCheck},
@@ -115,6 +115,12 @@ fn of_source(check: &mut dyn SourceCheck, name: &str, request: &[u8]) -> Respons
         HasPendingCascades::NAME => {
             respond(request, |HasPendingCascades { offsets }| Ok(check.has_pending_cascades(&offsets)))
         }
+        Samples::NAME => respond_with_data(request, |Samples { tables }, _| {
+            let samples = check.samples(&tables)?;
+            let sampled = samples.iter().map(|(table, event)| (table.clone(), event.is_some())).collect();
+            let events: Vec<_> = samples.into_values().flatten().collect();
+            Ok((sampled, write_source_records(&events, &[])?))
+        }),
         Example::NAME => respond_with_data(request, |Example { table }, _| {
             Ok(((), write_source_records(&[check.example(&table)?], &[])?))
         }),
