@@ -4,9 +4,10 @@ import subprocess
 
 import pytest
 
+import connect
 import postgres
 from change_files import eventually
-from test_changes import database, pg  # noqa: F401
+from test_changes import database, pg, source  # noqa: F401
 from test_changes_edges import Pipeline, cli
 from test_changes_recovery import wait_for_report
 from test_data_health import problems
@@ -73,6 +74,49 @@ def test_a_server_that_was_behind_is_not_trusted_once_it_has_passed_the_position
     grow_log(database)
     pipe.resume()
     expect_wait_until_resynchronized(pipe, "has grown past it", [(1, 1), (3, 3)])
+
+
+@pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=pytest.mark.slow)], indirect=True)
+def test_a_source_without_a_preset_remembers_a_restored_server(daemons, database):  # noqa: F811
+    def stop():
+        worker.put("/connectors/shop/stop")
+        worker.wait_for_states("shop", "STOPPED")
+
+    def expect(route, text):
+        eventually(lambda: text in worker.get(f"/connectors/shop/{route}").text, True, worker)
+
+    def stream(table):
+        database.sql(f"CREATE TABLE copy.{table} (id int PRIMARY KEY); INSERT INTO copy.{table} VALUES (1)")
+        expect("topics", f"shop.copy.{table}")
+
+    database.sql(f"{TABLE}; {FILLER}")
+    config = source(database, **ONLY_COPY, preset="")
+    worker = connect.Connect(daemons().rest_url)
+    worker.create("shop", config)
+    expect("topics", "shop.copy.t")
+    stream("kept")
+
+    stop()
+    database.stop()
+    backup = copy_data(database, "backup")
+    database.start()
+    worker.put("/connectors/shop/resume")
+    stream("lost")
+
+    stop()
+    database.stop()
+    restore(*backup)
+    database.start()
+    worker.put("/connectors/shop/resume")
+    expect("status", "when_needed")
+
+    stop()
+    grow_log(database)
+    worker.put("/connectors/shop/resume")
+    expect("status", "has grown past it")
+
+    worker.put("/connectors/shop/config", config | {"snapshot.mode": "when_needed"})
+    stream("later")
 
 
 @pytest.mark.slow

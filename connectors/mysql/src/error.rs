@@ -2,7 +2,7 @@
 
 use crate::{binlog::BinlogError, net::NetError};
 use levada_connector_api::{ConnectorError, ErrorKind, Rejection};
-use levada_connector_debezium::gap_wait::FoundGap;
+use levada_connector_debezium::gap_wait::{FoundGap, Mismatch};
 
 /// A lock timeout, a deadlock, and a table that is newer than the view.
 const RETRIED_CODES: [u16; 3] = [LOCK_WAIT_TIMEOUT, 1213, 1412];
@@ -30,6 +30,9 @@ pub(crate) enum Error {
     /// Changes are missing between the stored offset and what the server has.
     #[error("{0}")]
     Gap(String),
+    /// A gap that nothing may show once the server's binlog has grown, so that the task has to store it.
+    #[error("{0}")]
+    Restored(String, Mismatch),
     /// A change log needs the worker's or a user's consent to continue.
     #[error("{}", .0.reason)]
     AwaitsResumption(FoundGap),
@@ -88,7 +91,7 @@ impl Error {
             Self::Busy(_) | Self::Transient(_) | Self::AwaitsResumption(_) => ErrorKind::Retriable,
             Self::Net { .. } | Self::Setup(_) => ErrorKind::Config,
             Self::Binlog { .. } | Self::Data(_) => ErrorKind::Data,
-            Self::Gap(_) => ErrorKind::Fatal,
+            Self::Gap(_) | Self::Restored(..) => ErrorKind::Fatal,
         }
     }
 }

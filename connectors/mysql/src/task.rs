@@ -134,6 +134,10 @@ impl SourceTask for MySqlSourceTask {
             let wait = left.min(MAX_WAIT);
             let delivery = running.advance(wait);
             if let Some(error) = running.failure.take_if(|_| delivery.is_none()) {
+                if let Error::Restored(_, mismatch) = &error {
+                    running.mismatch.note(Some(mismatch), &*running.settings.context);
+                }
+
                 let Error::AwaitsResumption(found) = error else { return Err(running.failed(error)) };
                 running.begin_wait(&found);
                 return Ok(PackedBatch::default());

@@ -2,7 +2,7 @@
 
 use crate::violation::Violation;
 use levada_connector_api::{ConnectorError, ErrorKind, Rejection};
-use levada_connector_debezium::gap_wait::FoundGap;
+use levada_connector_debezium::gap_wait::{FoundGap, Mismatch};
 use levada_connector_jdbc::{
     Backend,
     authentication::{Login, TokenError},
@@ -85,6 +85,9 @@ pub enum Error {
     /// Changes are missing between what is stored and what the server still has.
     #[error("{0}")]
     Gap(String),
+    /// A gap that nothing may show once the server's log has grown, so that the task has to store it.
+    #[error("{0}")]
+    Restored(String, Mismatch),
     /// Changes of a source with a preset are missing. The next reader finds out which, and how to continue.
     #[error(
         "changes are missing from the stream, because the slot or the publication has changed; the source starts again"
@@ -227,7 +230,7 @@ impl Error {
             Self::SchemaChange { pauses: false, .. } => ErrorKind::Config,
             Self::Server { code, .. } => kind_of(code),
             Self::Data(_) => ErrorKind::Data,
-            Self::Gap(_) => ErrorKind::Fatal,
+            Self::Gap(_) | Self::Restored(..) => ErrorKind::Fatal,
             Self::Stopped => ErrorKind::Cancelled,
         }
     }

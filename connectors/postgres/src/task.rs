@@ -210,7 +210,12 @@ impl Running {
                 self.mismatch.note(found.mismatch.as_ref(), &*self.settings.context);
                 Ok(PackedBatch::default())
             }
-            Err(error) => Err(self.handover.failed(error)),
+            Err(error) => {
+                if let Error::Restored(_, mismatch) = &error {
+                    self.mismatch.note(Some(mismatch), &*self.settings.context);
+                }
+                Err(self.handover.failed(error))
+            }
         }
     }
 }

@@ -264,10 +264,17 @@ impl Machine {
         }
 
         if !has_snapshot {
-            return Err(Error::Gap(format!(
+            let text = format!(
                 "changes are missing: {reason}. Set snapshot.mode=when_needed, which takes a new snapshot and reports \
                  the gap until the copies are repaired. A snapshot does not show the rows that were deleted meanwhile"
-            )));
+            );
+
+            // Another server may be a replica that catches up with the same changes.
+            let is_same_server = self.capture.offset.position.server.as_ref() == Some(&self.capture.server);
+            return Err(match self.mismatch.take() {
+                Some(mismatch) if is_same_server => Error::Restored(text, mismatch),
+                _ => Error::Gap(text),
+            });
         }
         self.capture
             .warn(format!("changes are missing, so the tables are read again; deletes in the gap are lost: {reason}"));

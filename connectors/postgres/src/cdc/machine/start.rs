@@ -314,25 +314,27 @@ impl Start {
         self.streamed_to =
             self.stored().filter(|at| is_same_stream && !at.in_snapshot()).map(|at| Lsn(at.resume().from));
 
+        // A standby that lags catches up with the same changes.
+        let is_behind = |at: &&Position| server.was_behind || Lsn(at.resume().from) > server.end;
+        let behind = self.stored().filter(|_| !self.inspection.is_standby).filter(is_behind);
+        let mismatch = behind.map(|at| server.mismatch(at));
+
         let recovery = self
             .stored()
             .and_then(|at| recovery(config, at, slot.as_ref(), server, self.is_elsewhere(at), time.micros()));
         let mut plan = None;
         if let Some(recovery) = recovery {
             if !recovery.found.is_covered_by(self.restart.resumption) {
-                // A standby that lags catches up with the same changes.
-                let is_behind = |at: &&Position| server.was_behind || Lsn(at.resume().from) > server.end;
-                let behind = self.stored().filter(|_| !self.inspection.is_standby).filter(is_behind);
-                let mismatch = behind.map(|at| server.mismatch(at));
                 return Err(Error::AwaitsResumption(FoundGap { mismatch, ..recovery.found }));
             }
             self.resumed_after = Some(recovery.found.gap);
             plan = recovery.plan;
         }
 
-        self.course = match plan {
-            Some(plan) => plan,
-            None => course(config, self.stored(), slot.is_some(), decision, self.restart.again)?,
+        let plan = plan.map_or_else(|| course(config, self.stored(), slot.is_some(), decision, self.restart.again), Ok);
+        self.course = match (plan, mismatch) {
+            (Err(Error::Gap(text)), Some(mismatch)) => return Err(Error::Restored(text, mismatch)),
+            (plan, _) => plan?,
         };
         Ok(self.publish())
     }
