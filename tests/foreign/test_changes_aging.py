@@ -6,14 +6,17 @@ import confluent_kafka
 import duckdb
 import pytest
 
+import levada
 import postgres
+import releases
 from change_files import eventually
-from test_changes import FILES, create, database, pg  # noqa: F401
+from test_changes import FILES, SINK, create, database, pg, source  # noqa: F401
 from test_changes_compare import ROWS, create_tables
 from test_changes_edges import Pipeline, cli
 from test_changes_iceberg import HISTORY
 from test_changes_repairs import RETENTION, expire, wait_until_complete
 from test_changes_verify import DIFFERENT, EQUAL, verify
+from test_s3 import bucket, store  # noqa: F401
 
 WAREHOUSE = HISTORY | {"iceberg.catalog.warehouse": "history"}
 
@@ -100,6 +103,38 @@ def test_a_new_sink_has_a_gap_only_where_records_expired_unread(daemons: Any, pg
     for sink in ("files", "tables"):
         eventually(lambda sink=sink: gaps(sink), {"shop.copy.lost"}, pipe.worker)
         assert verify(pipe.daemon, EQUAL, "--table", "copy.t", sink=sink)["t"]["completeness"] == "whole"
+
+
+@pytest.mark.parametrize(("release", "rows"), [
+    (None, 60),
+    *(pytest.param("8539438d", rows, marks=[pytest.mark.long, pytest.mark.timeout(3600)]) for rows in (1, 60))])
+def test_a_new_sink_continues_after_an_object_that_does_not_state_its_end(
+        daemons: Any, pg: postgres.Server, store: Any, bucket: str, release: str | None, rows: int) -> None:  # noqa: F811
+    def names() -> list[str]:
+        return [one["Key"] for one in store.list_objects_v2(Bucket=bucket).get("Contents", [])]
+
+    # Sixty rows need two parts.
+    pg.sql(f"CREATE TABLE t (id int PRIMARY KEY, body text); INSERT INTO t SELECT n, repeat('x', 100000) FROM generate_series(1, {rows}) n")
+    sink = SINK | {"connector.class": "S3Sink", "s3.bucket.name": bucket, "store.url": store.meta.endpoint_url, "s3.part.size": "5242880",
+                   "aws.access.key.id": "key", "aws.secret.access.key": "secret", "format.class": "JsonFormat", "flush.size": str(rows),
+                   "rotate.schedule.interval.ms": "-1", "resync.automatic": "false"}
+    node = daemons([RETENTION], binary=releases.binary(release, feature="postgres,s3") if release else levada.BINARY)
+    worker = create(node, shop=source(pg), lake=sink)
+    eventually(lambda: any(name.endswith(".json") for name in names()), True, worker)
+
+    if release:
+        verify(node, EQUAL)
+        node.binary = levada.BINARY
+        node.restart()
+    eventually(lambda: any(name.endswith("/end") for name in names()), True, worker)
+
+    worker.delete("lake")
+    expire(node, "shop.public.t")
+    create(node, again=sink)
+    pg.sql("DELETE FROM t WHERE id = 1")
+
+    assert verify(node, EQUAL, sink="again")["t"]["target_rows"] == rows - 1
+    assert worker.get("/v1/connectors/again/health").body["causes"] == []
 
 
 @pytest.mark.slow

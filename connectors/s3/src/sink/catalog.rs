@@ -11,7 +11,7 @@ use levada_clouds::Cloud;
 use levada_connector_api::{Bytes, ConnectorError};
 use levada_connector_file_sink::sink::{Catalog, CatalogError, Existing, MAX_RECORD_BYTES, StoredRecord};
 use levada_store::{Error, ErrorKind, NextPage, Observer};
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, sync::PoisonError};
 
 impl Catalog for BucketClient {
     fn root(&self) -> String {
@@ -59,6 +59,11 @@ impl Catalog for BucketClient {
             next = listing.next;
         }
         Ok(())
+    }
+
+    fn has_omitted_range(&self, name: &str) -> bool {
+        let key = object_key(self.store.options.cloud(), name);
+        self.recent_uploads.lock().unwrap_or_else(PoisonError::into_inner).contains(&key)
     }
 
     fn inspect(&self, name: &str) -> Result<Option<Existing>, CatalogError> {

@@ -54,6 +54,8 @@ pub(super) struct BucketClient {
     young: Mutex<Vec<OpenUpload>>,
     /// The names of the latest objects, each with its topic before any transform.
     recent_names: Mutex<VecDeque<(String, Arc<str>)>>,
+    /// The names of the latest objects that were uploaded in parts.
+    pub recent_uploads: Mutex<VecDeque<String>>,
 }
 
 impl Target for Bucket {
@@ -144,6 +146,12 @@ impl Output for Object {
             return Err(bucket.failed(error));
         }
         bucket.supersede(&self.name);
+
+        if self.upload.is_some() {
+            let mut recent = bucket.recent_uploads.lock().unwrap_or_else(PoisonError::into_inner);
+            recent.push_front(self.name);
+            recent.truncate(RECENT_NAMES);
+        }
         Ok(())
     }
 
@@ -171,6 +179,7 @@ impl BucketClient {
             lacks_conditional_writes: AtomicBool::new(false),
             young: Mutex::default(),
             recent_names: Mutex::default(),
+            recent_uploads: Mutex::default(),
         })
     }
 

@@ -1,4 +1,4 @@
-//! Links each file of a change log to the one before it, so that a reader can prove that none is missing.
+//! Links each file of the presets `changes` and `table` to the one before it, so that a reader can prove that none is missing.
 //!
 //! The positions alone cannot show that, because markers and aborted transactions leave holes too. A position is a value
 //! of `__offset`: the record's offset plus its folder's base.
@@ -23,23 +23,27 @@ pub struct Link {
     pub(super) previous_end: i64,
     /// Set in the last of the files that were closed together. They have all records from this position on.
     pub(super) complete_from: Option<i64>,
+    /// Each partition of a topic has a chain of its own in the folder.
+    partition: i32,
 }
 
 impl Link {
-    /// The stored form. The views of `levada-reconciler` read its first four words.
+    /// The stored form. The views of `levada-reconciler` read it too.
     pub(super) fn encode(self) -> String {
-        let Self { first, last, previous, previous_end, complete_from } = self;
-        format!("{first} {last} {} {previous_end} {}", word(previous), word(complete_from))
+        let Self { first, last, previous, previous_end, complete_from, partition } = self;
+        let text = format!("{first} {last} {} {previous_end} {}", word(previous), word(complete_from));
+        if partition == 0 { text } else { format!("{text} {partition}") }
     }
 
     pub(super) fn decode(text: &str) -> Option<Self> {
-        let mut numbers = text.split(' ').map(|word| word.parse().ok());
+        let mut numbers = text.split(' ').map(|word| word.parse::<i64>().ok());
         Some(Self {
             first: numbers.next()??,
             last: numbers.next()??,
             previous: numbers.next()?,
             previous_end: numbers.next()??,
             complete_from: numbers.next()?,
+            partition: numbers.next().flatten().unwrap_or(0).try_into().ok()?,
         })
     }
 
@@ -76,7 +80,7 @@ impl Tail {
         let file = stamp.last_file.as_ref().and_then(|file| Some(WrittenFiles::new(layout)?.parse(&file.name)?.1));
 
         // The first record of a topic may follow an aborted transaction.
-        let has_files = stamp.record.as_ref().is_some_and(|record| record.has_files);
+        let has_files = stamp.record.as_ref().map_or(stamp.last_file.is_some(), |record| record.has_files);
         let has_read_all = !stamp.is_inherited && !stamp.is_trimmed;
 
         // No truncation follows a late start in an empty folder, and the earlier offsets must not look like moved files.
@@ -89,7 +93,7 @@ impl Tail {
 
     fn append(&mut self, first: i64, last: i64, ends_group: bool) -> Option<Link> {
         let complete_from = ends_group.then_some(self.linked_from);
-        let link = Link { first, last, previous: self.file, previous_end: self.end, complete_from };
+        let link = Link { first, last, previous: self.file, previous_end: self.end, complete_from, partition: 0 };
         let is_linked = first >= self.linked_from;
 
         self.file = Some(first);
@@ -106,6 +110,7 @@ impl Tail {
 #[derive(Debug)]
 pub(super) struct Chain {
     base: i64,
+    partition: i32,
     tails: Mutex<Tails>,
 }
 
@@ -117,8 +122,8 @@ struct Tails {
 }
 
 impl Chain {
-    pub(super) fn new(tail: Tail, base: i64) -> Arc<Self> {
-        Arc::new(Self { base, tails: Mutex::new(Tails { latest: tail, pending: VecDeque::new() }) })
+    pub(super) fn new(tail: Tail, base: i64, partition: i32) -> Arc<Self> {
+        Arc::new(Self { base, partition, tails: Mutex::new(Tails { latest: tail, pending: VecDeque::new() }) })
     }
 
     /// Adds the file with the offsets from `first` to `last`. It `ends_group` if no other follows before its boundary.
@@ -126,7 +131,7 @@ impl Chain {
         let Tails { latest, pending } = &mut *self.tails();
         let link = latest.append(self.base.saturating_add(first), self.base.saturating_add(last), ends_group);
         pending.push_back(*latest);
-        link
+        link.map(|link| Link { partition: self.partition, ..link })
     }
 
     /// The tail at a boundary whose files are complete. `None` if it is that of the previous boundary.
@@ -147,14 +152,14 @@ mod tests {
 
     #[test]
     fn a_file_has_the_same_link_after_a_crash() {
-        let chain = Chain::new(Tail::new(None, 100), 100);
+        let chain = Chain::new(Tail::new(None, 100), 100, 0);
         let files = [(2, 9, false), (3, 4, true), (50, 51, true)];
         let links = files.map(|(first, last, ends_group)| chain.append(first, last, ends_group).unwrap());
 
         assert_eq!(links.map(Link::encode), ["102 109 - 100 -", "103 104 102 110 100", "150 151 103 110 110"]);
         assert_eq!(links.map(|link| Link::decode(&link.encode())), links.map(Some));
 
-        let restarted = Chain::new(chain.take_tail(10).unwrap(), 100);
+        let restarted = Chain::new(chain.take_tail(10).unwrap(), 100, 0);
         assert_eq!(restarted.append(50, 51, true), Some(links[2]));
     }
 

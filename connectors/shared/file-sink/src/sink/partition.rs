@@ -114,7 +114,7 @@ pub(super) struct Release {
     pub repeatable_from: Option<i64>,
     /// No record before this offset is left for a later file.
     pub read_end_offset: i64,
-    /// Set in a change log.
+    /// Set if the files appear in order.
     pub chain: Option<Arc<Chain>>,
     /// How many of them are not complete.
     pub left: Arc<AtomicUsize>,
@@ -136,7 +136,7 @@ pub(super) struct Partition {
     columnar: Option<Columnar>,
     /// Set by the first file, if the files have to appear in order.
     sequence: Option<Arc<Sequence>>,
-    /// Set by the first record of a change log.
+    /// Set by the first record, if the files appear in order.
     chain: Option<Arc<Chain>>,
     /// The offset up to which the topic had been read at the last commit.
     consumed: i64,
@@ -288,7 +288,9 @@ impl Partition {
         id: &mut u64,
     ) -> Result<Taken> {
         let offset = record.offset();
-        self.begin_chain(offset);
+        if settings.is_ordered {
+            self.begin_chain(offset);
+        }
         self.reach(offset);
         self.base.get_or_insert(offset);
         let clock = self.clock_of(offset, arrival.now);
@@ -345,19 +347,19 @@ impl Partition {
         Ok(Taken { bytes, followers })
     }
 
-    /// Continues the chain of a change log's files, unless that has happened before the record at `offset`.
+    /// Continues the chain of a table's files, unless that has happened before the record at `offset`.
     fn begin_chain(&mut self, offset: i64) {
         if self.chain.is_some() {
             return;
         }
-        let Some(stamp) = self.stamp.as_mut().filter(|stamp| stamp.record.is_some()) else { return };
+        let Some(stamp) = &mut self.stamp else { return };
 
         let planned_end = self.plan.back().map(|boundary| boundary.end);
         let start = self.base.unwrap_or(offset);
         let tail = stamp.tail.unwrap_or_else(|| Tail::adopted(stamp, &self.layout, start, planned_end));
 
         stamp.tail = Some(tail);
-        self.chain = Some(Chain::new(tail, stamp.base()));
+        self.chain = Some(Chain::new(tail, stamp.base(), self.place.partition));
     }
 
     /// Adds the leading records of `later` to the columns of the file that has just taken `first`, and returns their number.

@@ -53,6 +53,11 @@ pub trait Catalog {
     /// Passes the name of each file that begins with `prefix`, in any order.
     fn list(&self, prefix: &str, each: &mut dyn FnMut(&str) -> ControlFlow<()>) -> Result<(), CatalogError>;
 
+    /// Whether this task has recently completed this file without its [`Range`]. It sends no request.
+    fn has_omitted_range(&self, _name: &str) -> bool {
+        false
+    }
+
     /// What is stored with a file; `None` if it does not exist.
     fn inspect(&self, name: &str) -> Result<Option<Existing>, CatalogError>;
 }

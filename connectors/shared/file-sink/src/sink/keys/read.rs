@@ -9,7 +9,7 @@ use levada_connector_api::{
     Bytes, Config, Preset,
     config::{ConfigErrors, KeyError},
 };
-use levada_connector_support::{TypingRule, plain_json};
+use levada_connector_support::{TypingRule, plain_json, table};
 use levada_formats::{Compression, CsvOptions, Format, JsonOptions, ParquetOptions, avro::AvroOptions};
 use std::{path::PathBuf, time::Duration};
 
@@ -139,7 +139,7 @@ impl Settings {
         self.spill = own.spill.max(0) as u64 / tasks as u64;
         let directory = own.spill_directory.as_ref().filter(|directory| !directory.is_empty());
         self.spill_directory = directory.map_or_else(levada_connector_support::spill_directory, PathBuf::from);
-        self.is_ordered = Preset::Changes.is_selected(config);
+        self.is_ordered = Preset::Changes.is_selected(config) || table::is_selected(config);
         self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer)
             .with_preset(plain_json::is_selected(config))
             .validating(own.validate_schema);

@@ -142,7 +142,7 @@ impl Admission {
         };
 
         let last_file = Some(end.last.base + end.last.start);
-        if stamp.record.is_some() && stamp.tail.is_none_or(|tail| tail.file < last_file) {
+        if self.sink.settings.is_ordered && stamp.tail.is_none_or(|tail| tail.file < last_file) {
             stamp.tail = Some(Tail::new(last_file, end.last.base.saturating_add(end.published.end_offset())));
         }
 
@@ -215,6 +215,7 @@ impl Admission {
             place: TopicPartition { topic: Arc::clone(topic), partition: self.place.partition },
             author: self.author,
             has_record: self.sink.folders.is_some(),
+            end_record: self.sink.folders.as_ref().map(|folders| folders.end_name(&self.place)),
         }
     }
 

@@ -90,8 +90,17 @@ impl Folders {
         catalog.write_record(&self.record_name(place), &serde_json::to_vec_pretty(record).unwrap_or_default())
     }
 
+    /// The name of a partition's [end record](super::end_record).
+    pub(super) fn end_name(&self, place: &TopicPartition) -> String {
+        format!("{}/end", self.directory(place))
+    }
+
     fn record_name(&self, place: &TopicPartition) -> String {
-        format!("{}{DIRECTORY}/{}+{}+{:08x}/state", self.prefix, place.topic, place.partition, self.variant)
+        format!("{}/state", self.directory(place))
+    }
+
+    fn directory(&self, place: &TopicPartition) -> String {
+        format!("{}{DIRECTORY}/{}+{}+{:08x}", self.prefix, place.topic, place.partition, self.variant)
     }
 }
 

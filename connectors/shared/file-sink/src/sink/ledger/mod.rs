@@ -7,6 +7,7 @@
 mod admission;
 mod columns;
 mod decision;
+mod end_record;
 mod folders;
 mod replaced_root;
 mod reports;

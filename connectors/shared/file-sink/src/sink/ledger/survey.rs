@@ -1,6 +1,6 @@
 //! Finds where a partition's files end, from a listing and from what is stored with the last files.
 
-use super::folders::file_type;
+use super::{end_record::EndRecord, folders::file_type};
 use crate::sink::{
     Author, Catalog, CatalogError, Settings, WrittenFiles,
     published::{Published, PublishedFile},
@@ -50,6 +50,8 @@ pub(super) struct Survey<'a> {
     pub author: Author,
     /// Whether a target record says whose files these are. Otherwise other sinks may share the folder.
     pub has_record: bool,
+    /// The name under which the folder may have an [`EndRecord`].
+    pub end_record: Option<String>,
 }
 
 impl Survey<'_> {
@@ -110,7 +112,14 @@ impl Survey<'_> {
             }
 
             // A loader may have taken the file since the listing.
-            let Some(file) = self.catalog.inspect(&name)? else { continue };
+            let Some(mut file) = self.catalog.inspect(&name)? else { continue };
+            if EndRecord::is_needed_by(&file, self.author)
+                && let Some(record) = &self.end_record
+                && let Some(record) = EndRecord::read(self.catalog, record)?
+            {
+                record.complete(&name, &mut file, self.author);
+            }
+
             let has_same_topic = file.author.is_some_and(|author| author.has_same_topic(self.author));
             let is_own = match file.author {
                 Some(author) => has_same_topic && (self.has_record || author.connector == self.author.connector),

@@ -3,6 +3,7 @@
 use super::{
     admission::{Admission, First, Outcome, Sink, permitted},
     columns::Columns,
+    end_record::EndRecord,
     folders::Folders,
     replaced_root, reports,
 };
@@ -50,6 +51,8 @@ struct Entry {
     repair_start: Option<i64>,
     /// Whether the sink has completed a file in the partition's folder.
     has_files: bool,
+    /// The last offset for which an [`EndRecord`] was considered.
+    noted_end: Option<i64>,
 }
 
 /// The admissions of one task.
@@ -130,11 +133,14 @@ impl Ledger {
             first: None,
         };
         let has_files = admission.stamp.as_ref().and_then(|stamp| stamp.record.as_ref()).is_some_and(|it| it.has_files);
-        let mut entry = Entry { admission, stage, repair_start: None, has_files };
+        let mut entry = Entry { admission, stage, repair_start: None, has_files, noted_end: None };
 
         // An idle table's folder is checked too.
         if has_folders && has_written {
             entry.begin(writers);
+        }
+        if let Some((stamp, offset)) = partition.stamp.as_ref().zip(committed.offset) {
+            entry.note_end(stamp, offset, writers);
         }
         self.entries.insert(committed.partition.clone(), entry);
     }
@@ -278,6 +284,7 @@ impl Ledger {
 
         partition.published.take_if(|published| published.end_offset() <= complete_below);
         stamp.is_behind = partition.published.is_some();
+        entry.note_end(stamp, complete_below, writers);
 
         let Some((record, folders)) = stamp.record.as_mut().zip(self.sink.folders.as_ref()) else { return Ok(()) };
         let is_repaired = entry.repair_start.take_if(|offset| *offset < complete_below).is_some();
@@ -310,6 +317,30 @@ impl Ledger {
 }
 
 impl Entry {
+    /// Stores that the files have all records below `offset`, if the last one cannot say so.
+    fn note_end(&mut self, stamp: &Stamp, offset: i64, writers: &Writers) {
+        let Admission { sink, place, author, .. } = &self.admission;
+        let Some((folders, file)) = sink.folders.as_ref().zip(stamp.last_file.as_ref()) else { return };
+        if stamp.is_behind || self.noted_end.replace(offset) == Some(offset) {
+            return;
+        }
+
+        let name = folders.end_name(place);
+        let file = file.name.clone();
+        let author = *author;
+        let is_of_earlier_release = stamp.tail.is_none();
+        writers.inspect(place, move |catalog, retry_policy| {
+            if !is_of_earlier_release && !catalog.has_omitted_range(&file) {
+                return;
+            }
+
+            let store = || permitted(EndRecord::store(catalog, &name, &file, author, offset), &mut Vec::new());
+            if let Err(error) = retry_policy.persist(store) {
+                tracing::warn!(%error, file, "a sink that is created again will not know where this file ends");
+            }
+        });
+    }
+
     fn find_resumption(&self, writers: &Writers, sender: mpsc::Sender<(TopicPartition, First)>) {
         let admission = self.admission.clone();
         writers.inspect(&self.admission.place, move |catalog, retry_policy| {

@@ -215,6 +215,7 @@ impl TargetCheck for Verifier {
         })?;
 
         self.coverage = links.coverage();
+        self.coverage.fails_view = self.format == RowFormat::Parquet;
         changes.finish(&self.changes.added)
     }
 }
