@@ -56,8 +56,13 @@ def test_it_finds_the_rows_of_a_removed_file_and_repairs_them(daemons, database)
     eventually(lambda: "files may have been removed" in str(worker.get("/v1/connectors/lake/health").body["findings"]), True, worker)
     assert cli(daemon, "freshness", "lake", "--until", "now", "--wait", "100s").returncode == 0
 
-    verify(daemon, EQUAL, "--repair", "--max-deletes", "1")
+    # The rows are right now, but the view still lacks its file.
+    table = verify(daemon, DIFFERENT, "--repair", "--max-deletes", "1")["t"]
+    assert table["differences"] == {}
     assert current_rows(folder, "id, note") == [(1, "new"), (3, "c"), (4, "b")]
+
+    assert cli(daemon, *shlex.split(re.search("`levada (.*)`", table["causes"][0])[1])).returncode == 0
+    verify(daemon, EQUAL)
 
 
 def test_every_format_is_read_from_a_directory_and_a_bucket(daemons, pg, store, bucket):  # noqa: F811

@@ -145,7 +145,8 @@ def test_a_library_finds_and_repairs_the_rows_of_a_removed_file(node: levada.Dae
     differences = verify(node, DIFFERENT, "--show-values")["orders"]["rows"]
     assert {(row["kind"], row["key"]["id"]) for row in differences} == {("missing", "4000"), ("extra", "2"), ("different", "1")}
 
-    verify(node, EQUAL, "--repair", "--max-deletes", "1")
+    # Only the view still lacks the file.
+    assert verify(node, DIFFERENT, "--repair", "--max-deletes", "1")["orders"]["differences"] == {}
     assert current_rows(folder, "id, item")[:2] == [(1, "new"), (3, "item 3")]
 
 

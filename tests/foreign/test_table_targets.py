@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import confluent_kafka
+import duckdb
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
@@ -70,6 +71,29 @@ def test_a_new_pipeline_waits_until_its_targets_are_empty(daemons: Any) -> None:
     pipe.expect([(1, 1)])
     for name in ["embedded", "lake"]:
         pipe.expect_kinds(name, "HEALTHY")
+
+
+def test_a_view_fails_while_a_file_of_any_partition_is_missing(daemons: Any, tmp_path: Path) -> None:
+    pipe = Pipeline(daemons())
+    pipe.run("topics", "create", "sales", "--partitions", "2")
+    producer = confluent_kafka.Producer({"bootstrap.servers": pipe.daemon.bootstrap})
+    for key in range(4):
+        producer.produce("sales", f'{{"id": {key}, "amount": 1}}', partition=key % 2)
+    producer.flush()
+    pipe.lake(**{"flush.size": "1"})
+    pipe.expect([(key, 1) for key in range(4)])
+
+    for partition in range(2):
+        file = min(pipe.daemon.directory.glob(f"lake/sales/sales+{partition}+*"))
+        moved = file.rename(tmp_path / "moved")
+        with duckdb.connect() as sql:
+            sql.execute(pipe.worker.get("/v1/connectors/lake/sql").body["sql"])
+            with pytest.raises(duckdb.Error, match="was moved or deleted") as failure:
+                sql.execute("FROM sales WHERE id = 99").fetchall()
+
+            sql.execute(re.findall("`(SET .*)`", str(failure.value))[0])
+            assert len(sql.execute(SELECT).fetchall()) == 3
+        moved.rename(file)
 
 
 @pytest.mark.slow

@@ -1,7 +1,9 @@
 """The views of partitions with keys of their own, of archives, and of the files of release 0.3.0."""
+import concurrent.futures
 import re
 from typing import Any
 
+import duckdb
 import pytest
 
 import levada
@@ -117,3 +119,58 @@ def test_the_files_of_0_3_0_get_right_views_without_a_truncation(daemons: Any, p
         for table in keys:
             lake.compare(sql, table)
             assert lake.truncations(table) == 0
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3600)
+def test_an_upgrade_replaces_only_the_partitioned_tables_whose_rows_have_changed(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    truncations = {"updated": 1, "deleted": 1, "idle": 0, "busy": 0}
+    pg.sql("CREATE SCHEMA copy; CREATE SEQUENCE ids START 3")
+    for name in truncations:
+        pg.sql(f"""CREATE TABLE copy.{name} (id int NOT NULL, v int) PARTITION BY RANGE (id);
+                   CREATE TABLE copy.{name}_all PARTITION OF copy.{name} (PRIMARY KEY (id)) DEFAULT;
+                   INSERT INTO copy.{name} VALUES (1, 1), (2, 2)""")
+    lake = Lake(daemons(binary=releases.binary("8539438d", feature="postgres")), pg)
+    lake.wait()
+    pg.sql("UPDATE copy.updated SET v = 3 WHERE id = 1; DELETE FROM copy.deleted WHERE id = 1")
+    lake.wait()
+
+    lake.node.binary = levada.BINARY
+    lake.node.restart()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        healthy = pool.submit(lake.check, "updated", "deleted", "idle")
+        while concurrent.futures.wait([healthy], 0.05).not_done:
+            pg.sql("INSERT INTO copy.busy VALUES (nextval('ids'))")
+        healthy.result()
+
+    lake.check("busy")
+    assert {name: lake.truncations(name) for name in truncations} == truncations
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3600)
+def test_a_view_from_before_the_upgraded_source_has_started_is_right_or_fails(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    wrong = ["nullable", "zoned", "scaled"]
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.unused (id int PRIMARY KEY)")
+    for name in ["plain", *wrong]:
+        pg.sql(f"""CREATE TABLE copy.{name} (id int UNIQUE, seen timestamp, amount numeric(38, 0));
+                   ALTER TABLE copy.{name} REPLICA IDENTITY FULL; INSERT INTO copy.{name} VALUES (1, '2024-01-01', 1)""")
+    lake = Lake(daemons(binary=releases.binary("8539438d", feature="postgres")), pg)
+    lake.wait()
+    pg.sql("""INSERT INTO copy.nullable VALUES (NULL), (NULL); ALTER TABLE copy.zoned ALTER seen TYPE timestamptz;
+              ALTER TABLE copy.scaled ALTER amount TYPE numeric; INSERT INTO copy.scaled VALUES (2, NULL, 1.25)""")
+    lake.wait()
+    lake.rest.put("/connectors/shop/stop")
+    lake.rest.wait_for_states("shop", "STOPPED")
+
+    lake.node.binary = levada.BINARY
+    lake.node.restart()
+    with lake.reader() as sql:
+        lake.compare(sql, "plain")
+        lake.compare(sql, "unused")
+        for name in wrong:
+            with pytest.raises(duckdb.Error, match="print the views again"):
+                lake.compare(sql, name)
+
+    lake.rest.put("/connectors/shop/resume")
+    lake.check("plain", *wrong)

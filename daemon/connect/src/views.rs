@@ -43,8 +43,8 @@ pub(crate) enum Contents {
     Records,
     /// The changes of this table.
     Changes(LogQuery),
-    /// The rows and deletions of `preset=table`.
-    KeyedRows,
+    /// The rows and deletions of `preset=table`. Without the whole topic, a file may name one in another folder.
+    KeyedRows { has_whole_topic: bool },
     /// A table's current rows, with its definition if they are known to have its columns.
     Rows(Option<LogQuery>),
     /// The last change of each current row of this table.
@@ -74,7 +74,7 @@ impl TopicFolder {
 
     /// DuckDB ends a script at its first error, so a change log whose files have all expired must still get its view.
     fn view_query(&self, format: FolderFormat, name: &str) -> Option<Query> {
-        let is_log = matches!(self.contents, Contents::Changes(_));
+        let is_log = matches!(self.contents, Contents::Changes(_) | Contents::KeyedRows { has_whole_topic: true });
         self.query_with(format, name, is_log && format == FolderFormat::Files(FileFormat::Parquet))
     }
 
@@ -85,7 +85,7 @@ impl TopicFolder {
             LogFolder { path: self.path.as_ref()?, format, has_data: self.has_data, defers_failure, last_file, label };
         Some(match &self.contents {
             Contents::Changes(table) => folder.current_rows(table),
-            Contents::KeyedRows => folder.keyed_rows(),
+            Contents::KeyedRows { has_whole_topic } => folder.keyed_rows(*has_whole_topic),
             Contents::Rows(Some(table)) => folder.mirrored_rows(table),
             Contents::LastChanges(table) => folder.last_changes(table),
             Contents::Rows(None) | Contents::Records => folder.all_records(),
@@ -152,7 +152,7 @@ impl ViewScript {
         // Guessed types can make different keys equal, which would lose rows.
         let as_records = |folder: &TopicFolder| match folder.contents {
             // No `__key` looks like another type.
-            Contents::KeyedRows => folder.clone(),
+            Contents::KeyedRows { .. } => folder.clone(),
             _ => TopicFolder { contents: Contents::Records, ..folder.clone() },
         };
         let untyped = has_guessed_types(format).then(|| folders.iter().map(as_records).collect::<Vec<_>>());
@@ -200,7 +200,7 @@ fn header(location: &str, format: FolderFormat, folders: &[TopicFolder]) -> Stri
     let uses_s3_client = access.is_some_and(|access| access != AZURE_ACCESS);
     let has_placeholders = folders.iter().filter_map(|folder| folder.path.as_ref()).any(|path| path.contains("${"));
 
-    let has_keyed_rows = folders.iter().any(|folder| matches!(folder.contents, Contents::KeyedRows));
+    let has_keyed_rows = folders.iter().any(|folder| matches!(folder.contents, Contents::KeyedRows { .. }));
     let has_changes = folders.iter().any(|folder| matches!(folder.contents, Contents::Changes(_)));
 
     let mut header = INTRODUCTION.to_owned();

@@ -205,12 +205,12 @@ fn outcome(report: Report, has_repaired: bool) -> Result<(), CliError> {
     match (report.verdict.unwrap_or_default(), report.reason) {
         _ if report.state == State::Cancelled => Err(CliError::runtime("the verification was cancelled")),
         (Verdict::Equal, _) => Ok(()),
-        (Verdict::Different, _) if has_repaired => Err(CliError::drift("the target still differs from its source")),
-        (Verdict::Different, _) if !is_repairable => Err(CliError::drift("the target differs from its source")),
         (Verdict::Different, _) if lacks_files => Err(CliError::drift(
             "the target differs from its source, and lacks files; a view fails until they are back, or until you run \
              the `levada resync` in the report",
         )),
+        (Verdict::Different, _) if has_repaired => Err(CliError::drift("the target still differs from its source")),
+        (Verdict::Different, _) if !is_repairable => Err(CliError::drift("the target differs from its source")),
         (Verdict::Different, _) => Err(CliError::drift(format!(
             "the target differs from its source; `{}` corrects missing, extra and different rows",
             Fix::repair(&report.connector, None).action()

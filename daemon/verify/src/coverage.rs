@@ -95,13 +95,13 @@ pub(crate) enum Doubt {
     SeveralTopics,
     #[error("its files lack the offsets {} to {}; some may have been moved", .0.start, .0.end - 1)]
     Hole(Range<i64>),
-    #[error("its file that begins at offset {0} was moved or deleted")]
-    MissingFile(i64),
+    #[error("its file that begins at offset {start} was moved or deleted")]
+    MissingFile { start: i64, fails_view: bool },
 }
 
 impl Doubt {
     pub(crate) fn completeness(&self) -> Completeness {
-        if matches!(self, Self::MissingFile(_)) { Completeness::LacksFiles } else { Completeness::Unproven }
+        if matches!(self, Self::MissingFile { .. }) { Completeness::LacksFiles } else { Completeness::Unproven }
     }
 }
 
@@ -141,7 +141,7 @@ impl Coverage {
 
         let files = sink.target.file_coverage()?;
         if let Some(missing) = files.missing.filter(|file| Some(file.end) > truncation) {
-            return Ok(Some(Doubt::MissingFile(missing.start)));
+            return Ok(Some(Doubt::MissingFile { start: missing.start, fails_view: files.fails_view }));
         }
         for range in &files.complete {
             self.positions.cover(range);

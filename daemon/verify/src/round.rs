@@ -449,11 +449,16 @@ impl Round {
 
         let doubt = coverage.doubt(changes.last_truncation(), sink, control)?;
         tables.all[index].report.completeness = doubt.as_ref().map_or(Completeness::Whole, Doubt::completeness);
+        tables.all[index].has_failing_view = matches!(doubt, Some(Doubt::MissingFile { fails_view: true, .. }));
         if is_automatic && let Some(doubt) = doubt {
             return Err(ConnectorError::config(doubt.to_string()));
         }
 
         changes.rows(sink.host.spill_file()?, &mut |entry, count| {
+            if is_automatic && count < 0 {
+                return Err(ConnectorError::config("it has no key, and a removed row matches no earlier one"));
+            }
+
             rows += count.max(0).unsigned_abs();
             if self.selects(entry.hash) {
                 // A removal without its row shows that the log lacks a row which the source has had.

@@ -344,6 +344,9 @@ fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
         report.remarks.extend(own.map(|(_, remark)| remark.clone()));
         if !report.differences.is_empty() {
             report.verdict = Verdict::Different;
+        } else if table.has_failing_view && report.verdict == Verdict::Equal {
+            report.verdict = Verdict::Different;
+            report.reason = Some("its remaining files have the right rows, but its view fails".to_owned());
         } else if table.feeds.is_empty() && report.reason.is_none() {
             report.verdict = Verdict::NotVerifiable;
             report.reason = Some("no row of a captured table is routed to it".to_owned());
@@ -377,10 +380,9 @@ fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
 
         report.causes.extend(generated_columns(table));
         let of_change_log = feeds().map(|feed| change_log_cause(run.sink.host, feed, table.report.completeness));
-        if run.sink.target.is_change_log() && report.differences.keys().any(|kind| kind.is_about_stored_rows()) {
+        let has_wrong_rows = report.differences.keys().any(|kind| kind.is_about_stored_rows());
+        if table.has_failing_view || (run.sink.target.is_change_log() && has_wrong_rows) {
             report.causes.extend(of_change_log);
-        } else if report.completeness == Completeness::LacksFiles {
-            report.remarks.extend(of_change_log);
         }
 
         let is_filtered =

@@ -43,6 +43,8 @@ pub(crate) struct Table {
     pub is_open: bool,
     /// Whether it also receives records that no verified source has produced.
     pub is_shared: bool,
+    /// Whether its view fails, because a file is missing.
+    pub has_failing_view: bool,
     /// The extra rows that it keeps on purpose, if it is an archive of dropped partitions.
     pub archived_rows: Option<u64>,
     /// The names under which an archive may have the values of renamed columns.
@@ -225,6 +227,7 @@ impl Tables {
                 feeds: BTreeSet::new(),
                 is_open: false,
                 is_shared: false,
+                has_failing_view: false,
                 archived_rows: None,
                 earlier_names: EarlierNames::new(),
                 is_interrupted: false,

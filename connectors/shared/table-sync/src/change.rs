@@ -43,6 +43,9 @@ pub(crate) const REDEFINED: &str = "redefined";
 /// The subject of the change that a dropped or detached partition causes.
 pub(crate) const DETACHED_PARTITION: &str = "detach";
 
+/// The subject of the events that an earlier release has sent without checking that they identify their rows.
+pub const UNCHECKED: &str = "unchecked";
+
 /// The subject of changes that a publication has omitted.
 pub const RESTRICTED: &str = "restricted";
 /// As [`RESTRICTED`], if another column list or row filter explains it. That is no loss of history.

@@ -1,7 +1,7 @@
 //! Chooses what corrects a change log after a migration. Pure.
 
 use crate::{
-    change::{Change, LogRepair, MISMATCHED, MIXED},
+    change::{Change, LogRepair, MISMATCHED, MIXED, UNCHECKED},
     identity::{Column, Table},
     type_rules::TypeRules,
 };
@@ -39,6 +39,11 @@ pub(crate) fn of_table(
 pub(crate) fn of_change(change: &Change, of_table: LogRepair) -> LogRepair {
     if [MIXED, MISMATCHED].contains(&change.subject.as_str()) {
         return LogRepair::Reload;
+    }
+
+    // A table that has had only inserts is right, with or without a key, and must not be truncated at an upgrade.
+    if change.subject == UNCHECKED {
+        return LogRepair::Compare;
     }
 
     // Such a change gives nearly every row a new value, so a comparison would only add a read.

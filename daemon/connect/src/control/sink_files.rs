@@ -161,7 +161,11 @@ impl Target {
             let last_file = stored.last_file.as_ref().filter(|_| has_data).map(|file| file.name.clone());
 
             let table = tables.get(&topic);
-            let other = if chain.adds_row_keys { Contents::KeyedRows } else { Contents::Records };
+            let other = if chain.adds_row_keys {
+                Contents::KeyedRows { has_whole_topic: routed.is_some() }
+            } else {
+                Contents::Records
+            };
             let contents = table.map_or(other, |table| table.contents.clone());
             let table = table.map(|table| table.name.clone());
             folders.push((TopicFolder { topic, table, path, has_data, last_file, contents }, stored));
@@ -184,7 +188,7 @@ fn forget_mixed_tables(folders: &mut [(TopicFolder, StoredTopic)]) {
 
     for (folder, _) in folders {
         // Each row of `preset=table` belongs to one source, and so to one topic.
-        let is_keyed = matches!(folder.contents, Contents::KeyedRows);
+        let is_keyed = matches!(folder.contents, Contents::KeyedRows { .. });
         if !is_keyed && folder.path.as_ref().is_some_and(|path| shared.contains(path)) {
             folder.contents = Contents::Records;
         }

@@ -70,7 +70,7 @@ pub(super) fn report(sink: &str, last: &LastVerification, is_change_log: bool, h
     }
     if let Some(mut report) = difference(sink, last, &moved, is_change_log) {
         report.message.push_str(", where files may have been removed");
-        report.remedies.extend(resyncs("If a view fails because a file is gone, run instead", last, &moved));
+        report.remedies.splice(..0, resyncs("If a view fails because a file is gone, run", last, &moved));
         health.findings.push(report.with_severity(Severity::Note));
     }
 

@@ -14,7 +14,7 @@ use crate::{
 use levada_bus::WriteRecord;
 use levada_connector_api::{Config, Diagnostic, TaskState};
 use levada_reconciler::{LogRepairs, OutdatedCopy};
-use levada_verify::{TableReport, Verdict};
+use levada_verify::{Completeness, TableReport, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::broadcast;
@@ -62,6 +62,10 @@ impl Flaw {
         match table.verdict {
             _ if table.is_unreadable => Some(Self::Unreadable),
             Verdict::Equal => None,
+            // Its rows are right, and only its view lacks a file.
+            Verdict::Different if table.completeness == Completeness::LacksFiles && table.differences.is_empty() => {
+                None
+            }
             Verdict::Different if table.is_explained_by_moved_files() => {
                 // Moving a file corrects nothing.
                 before.filter(|flaw| matches!(flaw, Self::Rows | Self::KeylessRows))

@@ -3,8 +3,9 @@
 use super::{
     ADDED, FileFormat, FolderFormat, LogQuery, Query,
     conversion::SCHEMA_COLUMNS,
-    links::{all_files_missing, missing_files, unless_missing},
+    links::{Preset, all_files_missing, keyed_unless_missing, missing_files, unless_missing},
     sql::{distinct, list, literal, quoted, unused_name, with_columns},
+    unscanned,
 };
 use levada_table_sync::format::keyed_rows::FILE_COLUMNS;
 
@@ -20,7 +21,7 @@ pub struct LogFolder<'a> {
     pub format: FolderFormat,
     /// Whether it is known to have files. DuckDB fails on a folder without any, so otherwise the query checks first.
     pub has_data: bool,
-    /// Whether [`Self::current_rows`] of Parquet files checks that anyway. If all are gone, its view can then be created,
+    /// Whether a query for the current rows of Parquet files checks that anyway. If all are gone, its view can then be created,
     /// and fails only when it is read.
     pub defers_failure: bool,
     /// The name of the newest file that its sink is known to have completed.
@@ -36,17 +37,22 @@ impl LogFolder<'_> {
     }
 
     /// The query for the current rows in a folder of `preset=table`. Files from before that preset have no `__key`.
-    pub fn keyed_rows(self) -> Query {
+    /// It fails if a file is known to be missing, provided that the folder `has_whole_topic`.
+    pub fn keyed_rows(self, has_whole_topic: bool) -> Query {
         let added = FILE_COLUMNS.map(str::to_owned);
         let records = self.relation(&[added.as_slice(), &["no_records".to_owned()]].concat());
 
-        self.query(format!(
+        let rows = format!(
             "SELECT * EXCLUDE ({})
 FROM {}
 QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offset DESC) = 1 AND __op <> 'd')",
             FILE_COLUMNS.join(", "),
             with_columns(&records, &added)
-        ))
+        );
+        if !has_whole_topic || self.format != FolderFormat::Files(FileFormat::Parquet) {
+            return self.query(rows);
+        }
+        self.query(keyed_unless_missing(&rows, &self.missing_files(Preset::Table, "__levada_file")))
     }
 
     /// The query for a folder that has the current rows of `table`. It may keep dropped columns too.
@@ -69,7 +75,7 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         let conversions = if is_parquet { table.conversions() } else { None };
         let format = match self.format {
             FolderFormat::Files(format) if table.is_redefined || conversions.is_some() => format,
-            _ => return self.whole_table(table, &self.relation(&empty)),
+            _ => return self.whole_table(table, &self.relation(&empty), &self.pattern()),
         };
 
         // DuckDB cannot unite all types with those of earlier files, and a view cannot choose its own files.
@@ -77,7 +83,7 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         let has_file_name = stored.iter().chain(&table.former).any(|name| name.eq_ignore_ascii_case(FILE_NAME));
         let value = format!("getvariable({})", literal(&files));
         let latest = self.since_truncation(format, &value, has_file_name, conversions.is_some());
-        let mut query = self.whole_table(table, &self.unless_empty(latest, &empty));
+        let mut query = self.whole_table(table, &self.unless_empty(latest, &empty), &format!("{value}.latest"));
 
         query.variables.push(set_variable(&files, &self.latest_files(format, &stored)));
         if let Some(conversions) = conversions {
@@ -88,19 +94,36 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         Query { has_fixed_files: true, ..query }
     }
 
-    /// The query for the rows of `table`, given the relation of its changes. It fails if a file is known to be missing.
-    fn whole_table(self, table: &LogQuery, changes: &str) -> Query {
+    /// The query for the rows of `table`, given the relation of its `changes` and the expression of their `files`. It fails
+    /// if a file is known to be missing, or if the files contradict an outdated definition.
+    fn whole_table(self, table: &LogQuery, changes: &str, files: &str) -> Query {
         let rows = table.current_rows(changes, self.format);
-        if self.format != FolderFormat::Files(FileFormat::Parquet) {
-            return self.query(rows);
+        let stored = table.stored_names();
+
+        let mut faults = Vec::from_iter(unscanned::misread_rows(table, changes, self.label));
+        if self.format == FolderFormat::Files(FileFormat::Parquet) {
+            let file = unused_name("__file", &[stored.as_slice(), &table.former].concat());
+            faults.push(self.missing_files(Preset::Changes, &file));
+
+            let mixed = unscanned::mixed_types(table, files, self.label);
+            faults.extend(mixed.map(|mixed| self.unless_empty(mixed, &["message".to_owned()])));
         }
 
-        let stored = table.stored_names();
-        let file = unused_name("__file", &[stored.as_slice(), &table.former].concat());
-        let missing = missing_files(&self.pattern(), self.last_file, self.label, &file);
-        let if_empty =
-            if self.has_data { all_files_missing(self.label) } else { self.no_records(&["message".to_owned()]) };
-        self.query(unless_missing(&rows, stored.len(), &self.with_fallback(missing, &if_empty)))
+        if faults.is_empty() {
+            return self.query(rows);
+        }
+        self.query(unless_missing(&rows, stored.len(), &faults.join("\nUNION ALL FROM ")))
+    }
+
+    /// A relation with a `message` if a Parquet file is known to be missing. `file` is a name that no column has.
+    fn missing_files(self, preset: Preset, file: &str) -> String {
+        let missing = missing_files(preset, &self.pattern(), self.last_file, self.label, file);
+        let if_empty = if self.has_data {
+            all_files_missing(preset, self.label)
+        } else {
+            self.no_records(&["message".to_owned()])
+        };
+        self.with_fallback(missing, &if_empty)
     }
 
     fn query(self, select: String) -> Query {

@@ -1,35 +1,71 @@
-//! The part of a query that fails if a Parquet file of a change log is known to be missing.
+//! The part of a query that fails if a Parquet file of a table is known to be missing.
 //!
 //! Each file's footer names the file before it (`docs/adr/0025-file-targets.md`). That one is present if a file has its
 //! first position in its link or its name, or if a user has merged its rows into a file that no link describes.
 
-use super::sql::literal;
+use super::sql::{literal, with_columns};
 use levada_connector_api::inventory::LINK_KEY;
 
-const REMEDY: &str = "Put the files back, or write the table again with `levada resync`.";
+/// The variable with which a user reads what remains of a table that no source can send again.
+const ALLOWS_MISSING: &str = "levada_allow_missing_files";
+
+/// The preset that has written a folder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Preset {
+    Changes,
+    Table,
+}
+
+impl Preset {
+    fn remedy(self) -> String {
+        match self {
+            Self::Changes => "Put the files back, or write the table again with `levada resync`.".to_owned(),
+            Self::Table => format!(
+                "Put the files back, or rebuild the table. To read the remaining files, which may have outdated rows, \
+                 run `SET VARIABLE {ALLOWS_MISSING} = true`."
+            ),
+        }
+    }
+
+    fn records(self, pattern: &str, file: &str) -> String {
+        let arguments = format!("{pattern}, filename = '{file}', hive_partitioning = false");
+        if self == Self::Changes {
+            return format!("read_parquet({arguments})");
+        }
+
+        // Files from before the preset lack its columns.
+        with_columns(
+            &format!("read_parquet({arguments}, union_by_name = true)"),
+            &["__offset", "__op"].map(str::to_owned),
+        )
+    }
+}
 
 /// A relation with a `message` if the files of `pattern` lack one since their last truncation. No link names the
 /// `last_file`, so that is expected too. `file` is a name that no column has.
-pub(super) fn missing_files(pattern: &str, last_file: Option<&str>, label: &str, file: &str) -> String {
+pub(super) fn missing_files(preset: Preset, pattern: &str, last_file: Option<&str>, label: &str, file: &str) -> String {
     let subject = literal(&format!("{label} lacks rows: its file that begins at offset "));
-    let remedy = literal(&format!(" was moved or deleted. {REMEDY}"));
+    let remedy = literal(&format!(" was moved or deleted. {}", preset.remedy()));
+    let records = preset.records(pattern, file);
 
     let named = start_in_name("file");
     let last = last_file.filter(|name| name.ends_with(".parquet")).map(|name| start_in_name(&literal(name)));
-    let last = last.map(|start| format!("\n    UNION ALL SELECT {start} AS start, start + 1")).unwrap_or_default();
+    let last =
+        last.map(|start| format!("\n    UNION ALL SELECT {start} AS start, start + 1, NULL")).unwrap_or_default();
 
     format!(
         "(
   WITH links AS MATERIALIZED (
-    SELECT file_name, try_cast(string_split(value::varchar, ' ') AS bigint[]) AS link
+    SELECT file_name, try_cast(string_split(value::varchar, ' ') AS bigint[]) AS link, coalesce(link[6], 0) AS part
     FROM parquet_kv_metadata({pattern}) WHERE key = '{LINK_KEY}'),
   files AS MATERIALIZED (
-    SELECT {file} AS file_name, min(__offset) AS low, max(__offset) AS high, max(__offset) FILTER (__op = 't') AS truncation
-    FROM read_parquet({pattern}, filename = '{file}', hive_partitioning = false) GROUP BY {file})
+    SELECT {file} AS file_name, min(__offset) AS low, max(__offset) AS high, max(__offset) FILTER (__op::varchar = 't') AS truncation
+    FROM {records} GROUP BY {file})
   SELECT {subject} || start || {remedy} AS message
-  FROM (SELECT link[3] AS start, link[4] AS stop FROM links{last})
-  ANTI JOIN links ON start = link[1]
-  ANTI JOIN glob({pattern}) ON start = {named}
+  FROM (SELECT link[3] AS start, link[4] AS stop, part AS wanted FROM links{last})
+  ANTI JOIN links ON start = link[1] AND (part = wanted) IS NOT FALSE
+  ANTI JOIN (FROM glob({pattern}) LEFT JOIN links ON file = file_name)
+    ON start = {named} AND (part = wanted) IS NOT FALSE
   ANTI JOIN (FROM files LEFT JOIN links USING (file_name) WHERE link IS NULL OR low < link[1] OR high > link[2])
     ON low < stop AND start <= high
   WHERE start >= 0 AND stop > (SELECT coalesce(max(truncation), -1) FROM files))"
@@ -37,8 +73,9 @@ pub(super) fn missing_files(pattern: &str, last_file: Option<&str>, label: &str,
 }
 
 /// The query that replaces [`missing_files`] in a folder without any file.
-pub(super) fn all_files_missing(label: &str) -> String {
-    let message = format!("{label} lacks rows: its folder has no files. {REMEDY} Then run the script again.");
+pub(super) fn all_files_missing(preset: Preset, label: &str) -> String {
+    let message =
+        format!("{label} lacks rows: its folder has no files. {} Then run the script again.", preset.remedy());
     format!("SELECT {} AS message", literal(&message))
 }
 
@@ -52,6 +89,18 @@ SELECT * FROM (
 {rows})
 WHERE NOT EXISTS (FROM missing)
 UNION ALL SELECT {errors} FROM missing WHERE error(message)"
+    )
+}
+
+/// Like [`unless_missing`], for the `rows` of `preset=table`. Only their files know their columns.
+pub(super) fn keyed_unless_missing(rows: &str, missing: &str) -> String {
+    format!(
+        "WITH missing AS MATERIALIZED (FROM {missing} WHERE getvariable('{ALLOWS_MISSING}') IS NOT TRUE),
+present AS NOT MATERIALIZED (
+{rows})
+SELECT * FROM present WHERE NOT EXISTS (FROM missing)
+UNION ALL SELECT if(COLUMNS(blank.*) IS NULL, error(missing.message), NULL)
+FROM missing LEFT JOIN (FROM present LIMIT 0) AS blank ON true WHERE error(missing.message)"
     )
 }
 

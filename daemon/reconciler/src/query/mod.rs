@@ -5,6 +5,7 @@ mod folder;
 mod links;
 mod sql;
 mod table;
+mod unscanned;
 
 pub use folder::LogFolder;
 pub use table::LogQuery;

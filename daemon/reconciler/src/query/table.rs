@@ -10,7 +10,7 @@ use levada_table_sync::{Column, EarlierFiles, TableRecord, history::History, kin
 use serde::Deserialize;
 use std::hash::Hasher as _;
 
-const AFTER_TRUNCATION: &str = "__offset > coalesce(max(__offset) FILTER (__op = 't') OVER (), -1)";
+pub(super) const AFTER_TRUNCATION: &str = "__offset > coalesce(max(__offset) FILTER (__op = 't') OVER (), -1)";
 /// The further column of a table without a key.
 const OLD_ROW: &str = "__before";
 
@@ -20,10 +20,12 @@ pub struct LogQuery {
     /// The columns that its events have now, in their order.
     pub(super) columns: Vec<String>,
     /// The columns that identify a row.
-    key: Vec<String>,
+    pub(super) key: Vec<String>,
     /// The key of its records, even if that is nullable.
     record_key: Vec<String>,
     earlier: EarlierFiles,
+    /// If an earlier release has stored the definition: the columns whose types have changed without a truncation.
+    pub(super) unscanned: Option<Vec<String>>,
     /// The columns that only earlier files have.
     pub(super) former: Vec<String>,
     /// Whether earlier files have other types or another key.
@@ -66,12 +68,16 @@ impl LogQuery {
             earlier.names.clear();
         }
 
+        let retyped = sent.clone().map(|column| &column.name).filter(|name| history.is_retyped_in_place(name));
+        let unscanned = table.log.is_none().then(|| retyped.cloned().collect());
+
         // DuckDB ignores the case of names.
         let is_current = |name: &str| table.columns.iter().any(|column| column.name.eq_ignore_ascii_case(name));
         Some(Self {
             columns: sent.map(|column| column.name.clone()).collect(),
             key: table.row_key().into_iter().map(str::to_owned).collect(),
             earlier,
+            unscanned,
             record_key: table.key_names().into_iter().map(str::to_owned).collect(),
             former: history.former.iter().filter(|name| !is_current(name)).cloned().collect(),
             is_redefined: history.is_redefined,
@@ -137,7 +143,7 @@ impl LogQuery {
         distinct(self.columns.iter().map(|name| self.stored_name(name)))
     }
 
-    fn stored_name(&self, name: &str) -> String {
+    pub(super) fn stored_name(&self, name: &str) -> String {
         let mut added = ADDED.into_iter().chain(self.key.is_empty().then_some(OLD_ROW));
         let is_taken = added.any(|added| added.eq_ignore_ascii_case(name.trim_end_matches('_')));
         if is_taken { format!("{name}_") } else { name.to_owned() }

@@ -2,13 +2,20 @@
 
 use super::{History, MAX_CHANGES};
 use crate::{
-    change::{Certainty::Likely, Change, MISMATCHED},
+    change::{Certainty::Likely, Change, MISMATCHED, UNCHECKED},
+    diff::retyped_subject,
     earlier_files::unfollowed_renames,
     identity::Table,
     type_rules::TypeRules,
 };
 
 impl History {
+    /// Whether it has recorded a change of this column's type that has caused no truncation.
+    pub fn is_retyped_in_place(&self, column: &str) -> bool {
+        let subject = retyped_subject(column);
+        self.changes.iter().any(|change| change.subject == subject && change.certainty < Likely)
+    }
+
     /// Notes that a query must skip the files before the last truncation.
     pub(super) fn redefine(&mut self, keeps_key: bool) {
         self.is_only_retyped = keeps_key && (self.is_only_retyped || !self.is_redefined);
@@ -43,6 +50,10 @@ impl History {
         };
 
         let mut changes = Vec::new();
+        if !is_reloaded && table.lacks_old_values() && before.is_some_and(|before| before.log.is_none()) {
+            let text = "its updates and deletes from before the upgrade may lack the values that identify their rows";
+            changes.push(Change::new(Likely, UNCHECKED, text));
+        }
         if mismatch.has_other_key {
             changes.push(Change::new(Likely, MISMATCHED, "its events had another key for a while"));
         }

@@ -114,8 +114,16 @@ fn a_key_or_a_column_that_was_added_twice_is_compared() {
 }
 
 #[test]
+fn partitions_without_old_values_are_compared_at_the_upgrade() {
+    let mut log = Log::of(Table { key: BTreeSet::new(), ..table() }, false);
+    log.scan(Table { key: BTreeSet::new(), ..detailed(|log| log.lacks_old_values = true) });
+
+    assert_eq!(log.repair(), Some(Compare));
+}
+
+#[test]
 fn a_partition_without_old_values_needs_a_repair_only_once_a_row_changes() {
-    let mut log = Log::of(table(), false);
+    let mut log = Log::of(detailed(|_| {}), false);
     log.scan(detailed(|log| log.lacks_old_values = true));
     assert_eq!(log.repair(), None);
 
