@@ -5,6 +5,7 @@ use crate::{
     net::{Sql, identifier, literal},
     table::{line_field, unescaped},
 };
+use futures_util::future::try_join;
 use levada_connector_api::{
     Bytes,
     verify::{Cell, Kind, Row},
@@ -19,7 +20,7 @@ pub(crate) struct PagedRead<'a> {
     /// The select list, in SQL.
     pub columns: String,
     /// The table, in SQL.
-    pub from: &'a str,
+    pub from: String,
     /// The condition on its rows.
     pub condition: Option<&'a str>,
     /// The name and the place in `columns` of each column of a unique key without nulls. Without any, there is one page.
@@ -29,30 +30,56 @@ pub(crate) struct PagedRead<'a> {
 }
 
 impl PagedRead<'_> {
-    /// Passes each line to `each`. It ends at the key that was the greatest after its first page, however fast rows are added.
-    pub(crate) async fn run(&self, sql: &Sql, mut each: impl FnMut(&Bytes) -> Result<()>) -> Result<()> {
-        let Self { columns, from, page_rows, .. } = self;
-        let (action, condition) = ("the table can't be read", self.condition.unwrap_or("true"));
-        if self.key.is_empty() {
-            let copy = format!("COPY (SELECT {columns} FROM {from} WHERE ({condition})) TO STDOUT");
-            return sql.copy_out(action, &copy, async |line: Bytes| each(&line)).await;
+    /// The statement for the first page of the rows that also meet the conditions `bounds`.
+    fn page(&self, bounds: &str) -> String {
+        let names: Vec<_> = self.key.iter().map(|(name, _)| identifier(name)).collect();
+        if names.is_empty() {
+            return self.copy("");
         }
+        self.copy(&format!("{bounds} ORDER BY {} LIMIT {}", names.join(", "), self.page_rows))
+    }
+
+    /// The statement for any one row.
+    pub(crate) fn sample(&self) -> String {
+        self.copy(" LIMIT 1")
+    }
+
+    fn copy(&self, clauses: &str) -> String {
+        let Self { columns, from, condition, .. } = self;
+        format!("COPY (SELECT {columns} FROM {from} WHERE ({}){clauses}) TO STDOUT", condition.unwrap_or("true"))
+    }
+
+    /// Passes each line to `each`. It ends at the key that was the greatest after its first page, however fast rows are added.
+    /// The first page of `next` is prepared meanwhile, so that a small table takes one round trip.
+    pub(crate) async fn run(
+        &self,
+        sql: &Sql,
+        mut next: Option<&PagedRead<'_>>,
+        mut each: impl FnMut(&Bytes) -> Result<()>,
+    ) -> Result<()> {
+        let Self { from, page_rows, .. } = self;
+        let (action, condition) = ("the table can't be read", self.condition.unwrap_or("true"));
         let names: Vec<_> = self.key.iter().map(|(name, _)| identifier(name)).collect();
         let (key, descending) = (names.join(", "), names.join(" DESC, "));
         let query = format!("SELECT {key} FROM {from} WHERE ({condition}) ORDER BY {descending} DESC LIMIT 1");
         let (mut until, mut after) = (String::new(), String::new());
         loop {
-            let copy = format!(
-                "COPY (SELECT {columns} FROM {from} WHERE ({condition}){until}{after} ORDER BY {key} LIMIT {page_rows}) TO STDOUT"
-            );
+            let copy = self.page(&format!("{until}{after}"));
             let (mut rows, mut last) = (0, Bytes::new());
             let take = async |line: Bytes| {
                 each(&line)?;
                 (rows, last) = (rows + 1, line);
                 Ok::<(), Error>(())
             };
-            sql.copy_out(action, &copy, take).await?;
-            if rows < *page_rows {
+            let prepare = async {
+                if let Some(next) = next.take() {
+                    sql.prepare_copy(next.page("")).await;
+                }
+                Ok(())
+            };
+
+            try_join(sql.copy_out(action, &copy, take), prepare).await?;
+            if rows < *page_rows || self.key.is_empty() {
                 return Ok(());
             }
             if until.is_empty() {

@@ -32,7 +32,7 @@ pub(crate) struct Feed {
     pub adjusted: HashMap<String, String>,
     /// The target columns that depend on an event's metadata.
     pub volatile: BTreeSet<String>,
-    /// Whether there is no transform, and a sample row has the same effect with and without the converters.
+    /// Whether `ChangeRows` is the only transform, if any, and a sample row has the same effect with and without the converters.
     pub is_direct: bool,
 }
 
@@ -88,39 +88,29 @@ impl Sink<'_> {
         &mut self,
         wires: impl Iterator<Item = Result<Option<Wire>>>,
     ) -> Result<Vec<(usize, Effect)>> {
-        let (mut records, mut indexes, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
+        let Self { host, stages, target } = self;
         let mut subscribed: Option<Arc<str>> = None;
-        let is_mirror = self.host.is_mirror();
-        for (index, wire) in wires.enumerate() {
-            let received = wire.and_then(|wire| {
-                let Some((from, raw)) = wire else { return Ok(None) };
-                if is_announcement(&raw.headers) || (is_mirror && Reload::of_raw(&raw.headers).is_some()) {
+        let is_mirror = host.is_mirror();
+
+        let received = wires.map(|wire| {
+            let Some((from, raw)) = wire? else { return Ok(None) };
+            if is_announcement(&raw.headers) || (is_mirror && Reload::of_raw(&raw.headers).is_some()) {
+                return Ok(None);
+            }
+            if subscribed.as_ref() != Some(&from.topic) {
+                if !host.subscribes(&from.topic) {
                     return Ok(None);
                 }
-                if subscribed.as_ref() != Some(&from.topic) {
-                    if !self.host.subscribes(&from.topic) {
-                        return Ok(None);
-                    }
-                    subscribed = Some(Arc::clone(&from.topic));
-                }
-                self.stages.receive(&from, raw)
-            });
-            match received {
-                Ok(Some(record)) => {
-                    records.push(record);
-                    indexes.push(index);
-                }
-                Ok(None) => {}
-                Err(error @ ConnectorError { kind: ErrorKind::Retriable, .. }) => return Err(error),
-                Err(error) => rejected.push((index, Effect::Rejected(None, error.message))),
+                subscribed = Some(Arc::clone(&from.topic));
             }
-        }
-        let mut effects = self.target.project(&records)?;
-        for (index, _) in &mut effects {
-            *index = indexes[*index];
-        }
-        effects.extend(rejected);
-        Ok(effects)
+            stages.receive(&from, raw)
+        });
+        project(&mut **target, received)
+    }
+
+    /// Like [`Self::effects`], for records that skip the converters.
+    pub(crate) fn direct_effects(&mut self, records: Vec<SinkRecord>) -> Result<Vec<(usize, Effect)>> {
+        project(&mut *self.target, records.into_iter().map(|record| self.stages.receive_direct(record)))
     }
 
     /// The effects of a source's events.
@@ -132,4 +122,32 @@ impl Sink<'_> {
         let effects = self.effects(events.into_iter().map(|event| stages.send(event)))?;
         Ok(effects.into_iter().map(|(_, effect)| effect).collect())
     }
+}
+
+/// The effects of what the sink's stages have returned for some records.
+fn project(
+    target: &mut dyn TargetCheck,
+    received: impl Iterator<Item = Result<Option<SinkRecord>>>,
+) -> Result<Vec<(usize, Effect)>> {
+    let mut records = Vec::with_capacity(received.size_hint().0);
+    let mut indexes = Vec::with_capacity(records.capacity());
+    let mut rejected = Vec::new();
+    for (index, received) in received.enumerate() {
+        match received {
+            Ok(Some(record)) => {
+                records.push(record);
+                indexes.push(index);
+            }
+            Ok(None) => {}
+            Err(error @ ConnectorError { kind: ErrorKind::Retriable, .. }) => return Err(error),
+            Err(error) => rejected.push((index, Effect::Rejected(None, error.message))),
+        }
+    }
+
+    let mut effects = target.project(&records)?;
+    for (index, _) in &mut effects {
+        *index = indexes[*index];
+    }
+    effects.extend(rejected);
+    Ok(effects)
 }

@@ -1,9 +1,15 @@
 //! The normal forms of decimal numbers and of JSON documents. No number passes through a float, which would hide differences.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap, ops::Range};
 
 /// Deeper documents are compared as text (invariant 9).
 const MAX_DEPTH: usize = 100;
+
+/// Where an object's member lies in the output.
+struct Member {
+    name: Range<usize>,
+    end: usize,
+}
 
 /// Appends the sign, the significant digits and the exponent of a decimal number.
 pub(crate) fn number(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
@@ -19,7 +25,9 @@ pub(crate) fn number(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
             b'.' if !in_fraction => in_fraction = true,
             b'0'..=b'9' => {
                 exponent -= i64::from(in_fraction);
-                out.extend((*byte != b'0' || out.len() > start).then_some(*byte));
+                if *byte != b'0' || out.len() > start {
+                    out.push(*byte);
+                }
             }
             _ => return None,
         }
@@ -36,7 +44,7 @@ pub(crate) fn number(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
 
 /// Appends a document without white space and escapes, with sorted members. The last of two equal names counts.
 pub(crate) fn document(mut text: &[u8], out: &mut Vec<u8>) -> Option<()> {
-    value(&mut text, 0, out)?;
+    value(&mut text, 0, &mut Vec::new(), out)?;
     text.trim_ascii().is_empty().then_some(())
 }
 
@@ -45,28 +53,33 @@ fn take(text: &mut &[u8], byte: u8) -> bool {
     text.strip_prefix(&[byte]).map(|rest| *text = rest).is_some()
 }
 
-fn value(text: &mut &[u8], depth: usize, out: &mut Vec<u8>) -> Option<()> {
+/// `members` has those of the enclosing objects, so that a document needs only one list.
+fn value(text: &mut &[u8], depth: usize, members: &mut Vec<Member>, out: &mut Vec<u8>) -> Option<()> {
     if depth > MAX_DEPTH {
         return None;
     }
     if take(text, b'[') {
         out.push(b'[');
         while !take(text, b']') {
-            value(text, depth + 1, out)?;
+            value(text, depth + 1, members, out)?;
             take(text, b',');
         }
         out.push(b']');
     } else if take(text, b'{') {
-        let mut members = BTreeMap::new();
+        let first = members.len();
+        out.push(b'{');
         while !take(text, b'}') {
-            let (mut name, mut member) = (Vec::new(), Vec::new());
-            string(text, &mut name).filter(|()| take(text, b':'))?;
-            value(text, depth + 1, &mut member)?;
-            members.insert(name, member);
+            let start = out.len();
+            string(text, out).filter(|()| take(text, b':'))?;
+            let name = start..out.len();
+
+            value(text, depth + 1, members, out)?;
+            members.push(Member { name, end: out.len() });
             take(text, b',');
         }
-        out.push(b'{');
-        out.extend(members.into_iter().flat_map(|(name, member)| name.into_iter().chain(member)));
+
+        sort(&members[first..], out);
+        members.truncate(first);
         out.push(b'}');
     } else if text.starts_with(b"\"") {
         string(text, out)?;
@@ -82,6 +95,29 @@ fn value(text: &mut &[u8], depth: usize, out: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
+/// Sorts the members at the end of `out`. Those of PostgreSQL's `jsonb` have this order already.
+fn sort(members: &[Member], out: &mut Vec<u8>) {
+    let name = |member: &Member| &out[member.name.clone()];
+    if members.is_sorted_by(|one, next| name(one) < name(next)) {
+        return;
+    }
+
+    let mut sorted = BTreeMap::new();
+    sorted.extend(members.iter().map(|member| (name(member), &out[member.name.start..member.end])));
+    let bytes = sorted.into_values().collect::<Vec<_>>().concat();
+
+    out.truncate(members[0].name.start);
+    out.extend(bytes);
+}
+
+/// Takes a string without escapes from the start of `text`.
+fn take_plain<'a>(text: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let inner = text.strip_prefix(b"\"")?;
+    let (string, rest) = inner.split_at(inner.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?);
+    *text = rest.strip_prefix(b"\"")?;
+    Some(string)
+}
+
 /// Takes a string from the start of `text`.
 pub(crate) fn take_string(text: &mut &[u8]) -> Option<String> {
     let mut strings = serde_json::Deserializer::from_slice(text).into_iter::<String>();
@@ -91,9 +127,13 @@ pub(crate) fn take_string(text: &mut &[u8]) -> Option<String> {
 }
 
 fn string(text: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
-    let string = take_string(text)?;
+    let string = match take_plain(text) {
+        Some(plain) => Cow::Borrowed(plain),
+        None => Cow::Owned(take_string(text)?.into_bytes()),
+    };
+
     out.push(b'"');
     out.extend(string.len().to_le_bytes());
-    out.extend_from_slice(string.as_bytes());
+    out.extend_from_slice(&string);
     Some(())
 }

@@ -132,7 +132,7 @@ impl Comparer {
             return Some(false);
         }
         let shortest = match (from, to, std::str::from_utf8(target)) {
-            (Float32, ..) => None,
+            (Float32, ..) | (Float64, Float64, _) => None,
             (_, Float32, Ok(text)) => {
                 text.parse::<f32>().ok().filter(|number| number.is_finite()).map(|number| format!("{number:e}"))
             }
@@ -267,6 +267,7 @@ mod tests {
                 r#"{"a": "é", "b": [1, null]}"#,
                 r#"{"a":"é","b":["1",null]}"#,
             ),
+            (Kind::Json, r#"{"a":1,"a":{"y":2,"x":3}}"#, r#"{"a":{"x":3,"y":2}}"#, r#"{"a":1}"#),
             (Kind::Json, "[12345678901234567890]", "[ 12345678901234567890 ]", "[12345678901234567891]"),
         ];
         for (kind, one, same, other) in cases {

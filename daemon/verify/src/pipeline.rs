@@ -105,14 +105,19 @@ impl Stages<SinkRecord> {
         Ok(self.key.to_connect_with(topic, &raw.headers, raw.key.clone())?.value)
     }
 
+    /// Transforms a record that needs no deserialization.
+    pub(crate) fn receive_direct(&mut self, mut record: SinkRecord) -> Result<Option<SinkRecord>> {
+        if let Some(names) = &mut self.key_names {
+            names.add(&mut record.key, &record.value);
+        }
+        self.transform(record)
+    }
+
     /// Deserializes and transforms a record.
     pub(crate) fn receive(&mut self, from: &TopicPartition, raw: ConsumedRecord) -> Result<Option<SinkRecord>> {
         let topic = &from.topic;
-        let mut key = self.key.to_connect_with(topic, &raw.headers, raw.key)?;
+        let key = self.key.to_connect_with(topic, &raw.headers, raw.key)?;
         let value = self.value.to_connect_with(topic, &raw.headers, raw.value)?;
-        if let Some(names) = &mut self.key_names {
-            names.add(&mut key.value, &value.value);
-        }
         if *raw.headers != *self.headers.1 {
             let typed = |RawHeader { key, value }: RawHeader| {
                 let SchemaAndValue { schema, value } = self.header.to_connect_header(topic, &key, value)?;
@@ -121,7 +126,7 @@ impl Stages<SinkRecord> {
             self.headers = (raw.headers.iter().cloned().map(typed).collect::<Result<_>>()?, raw.headers.to_vec());
         }
         let headers = self.headers.0.clone();
-        self.transform(SinkRecord {
+        self.receive_direct(SinkRecord {
             topic: Arc::clone(topic),
             partition: from.partition,
             offset: raw.offset,

@@ -14,7 +14,7 @@ use levada_connector_api::{
 use levada_env::time::Duration;
 use levada_table_sync::format::Description;
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -32,10 +32,32 @@ pub(crate) struct Probed {
     pub is_unstable: bool,
 }
 
+/// One row of each of some tables, or `None` for an empty one.
+pub(crate) type Samples = BTreeMap<String, Option<SourceRecord>>;
+
+/// Reads what the probes of `tables` need from both databases, in few round trips. Each probe reads what is missing, and
+/// so reports any error for its own table.
+pub(crate) fn prepare(shared: &SharedSource, tables: &[SourceTable], sink: &mut Sink<'_>) -> Samples {
+    let Source { check, stages, .. } = &mut *shared.lock();
+    let (names, examples): (Vec<_>, Vec<_>) = tables
+        .iter()
+        .filter_map(|table| Some((table.name.clone(), check.example(&table.name).ok()?)))
+        .filter(|(_, example)| stages.has_transforms() || sink.host.subscribes(&example.topic))
+        .unzip();
+    if names.is_empty() {
+        return Samples::new();
+    }
+
+    // The target keeps the descriptions that it reads for these.
+    let _ = sink.effects_of(stages, examples);
+    check.samples(&names).unwrap_or_default()
+}
+
 /// Probes a table. With `is_thorough`, any row may be routed to the sink, however many others are not.
 pub(crate) fn probe(
     shared: &SharedSource,
     table: SourceTable,
+    samples: &mut Samples,
     is_thorough: bool,
     sink: &mut Sink<'_>,
     control: &Control,
@@ -58,7 +80,16 @@ pub(crate) fn probe(
     };
     let is_example_written = attempt(example.clone(), &mut topics)?;
     let mut is_written = false;
-    if is_routed || is_consumed(&topics) {
+    let needs_scan = match samples.remove(&table.name) {
+        Some(Some(sample)) => {
+            pacer.row()?;
+            is_written = attempt(sample, &mut topics)?;
+            !is_written
+        }
+        Some(None) => false,
+        None => is_routed || is_consumed(&topics),
+    };
+    if needs_scan {
         let scanned = check.scan(&table.name, control.page_rows().min(FOREIGN_ROWS), &mut |record, _| {
             pacer.row()?;
             rows += 1;
@@ -88,8 +119,8 @@ pub(crate) fn probe(
     let mut is_unstable = false;
     if !effects.is_empty() {
         trace(&mut feed, &record, stages, sink.stages);
-        if !stages.has_transforms() && !sink.stages.has_transforms() {
-            let direct = sink.target.project(&[unconverted(record.clone())]).unwrap_or_default();
+        if !stages.has_transforms() && !sink.stages.may_filter() {
+            let direct = sink.direct_effects(vec![unconverted(record.clone())]).unwrap_or_default();
             feed.is_direct = is_same(&writes(effects.iter()), &writes(direct.iter().map(|(_, effect)| effect)));
         }
         // A transform may read the clock.

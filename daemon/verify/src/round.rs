@@ -7,7 +7,7 @@
 //!
 //! A commit can be streamed before queries see it, so a key is reported only if it differs in two rounds.
 //!
-//! Without transforms, the first round skips the converters, which take about half of the time. A target row that matches then
+//! Without transforms other than `ChangeRows`, the first round skips the converters, which take about half of the time. A target row that matches then
 //! equals its source row. If a converter changes a row, the row differs in this round, and the next one decides with converters.
 
 use crate::{
@@ -134,6 +134,22 @@ impl Comparison<'_> {
         Ok(())
     }
 
+    /// Compares the definitions of the scanned tables. This follows all scans, so that the target can read them together.
+    fn compare_catalogs(&mut self) -> Result<()> {
+        if self.sink.target.is_change_log() {
+            return Ok(());
+        }
+
+        for table in self.tables.all.iter_mut().filter(|table| table.is_open) {
+            self.control.check()?;
+            match self.sink.target.compare_catalog(&table.layout) {
+                Ok(findings) => table.set_catalog_findings(findings),
+                Err(error) => table.fail(error.kind, &error.message),
+            }
+        }
+        Ok(())
+    }
+
     /// Records that a source table feeds a target table. Returns the pairs of target and source columns with the same value.
     pub(crate) fn connect(&mut self, feed: usize, binding: &Binding) -> Vec<(usize, usize)> {
         let (table, source) = (&mut self.tables.all[binding.table], &self.feeds[feed]);
@@ -210,6 +226,7 @@ impl Round {
                 run.tables.all[index].fail(error.kind, &error.message);
             }
         }
+        run.compare_catalogs()?;
         self.read_versions(run, log, (barrier, &log.ends()?), Origin::Late)?;
         for (table, width) in run.tables.all.iter_mut().zip(widths) {
             if table.is_open && table.layout.columns.len() != width {
@@ -288,7 +305,7 @@ impl Round {
     fn map_rows(&mut self, run: &mut Comparison<'_>, feed: usize, batch: Batch) -> Result<()> {
         let (Batch { rows, wires, direct, events }, has_values) = (batch, self.has_values);
         let effects =
-            if direct.is_empty() { run.sink.effects(wires.into_iter())? } else { run.sink.target.project(&direct)? };
+            if direct.is_empty() { run.sink.effects(wires.into_iter())? } else { run.sink.direct_effects(direct)? };
         let mut last: Option<(Arc<Binding>, Vec<_>)> = None;
         for (index, effect) in effects {
             let original = &rows[index];
@@ -402,7 +419,6 @@ impl Round {
             pacer.row()
         })?;
         tables.all[index].report.target_rows = rows;
-        tables.all[index].set_catalog_findings(run.sink.target.compare_catalog(&layout)?);
         Ok(())
     }
 

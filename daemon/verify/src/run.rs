@@ -6,7 +6,7 @@ use crate::{
     host::{Host, Source},
     log::Log,
     pipeline::Stages,
-    probe::{Probed, probe},
+    probe::{Probed, Samples, prepare, probe},
     repair::repair,
     report::{Completeness, Difference, IgnoredColumn, RepairReport, TableReport, Verdict},
     round::{Comparison, Round},
@@ -28,6 +28,8 @@ const MAX_ROUNDS: usize = 4;
 /// How often the comparison of a table starts again after a transient error, such as a lost connection or an expired snapshot.
 const MAX_RESTARTS: usize = 2;
 const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// The tables whose probes share their round trips.
+const PROBED_TOGETHER: usize = 64;
 
 /// Verifies the tables of [`Control::request`], and repairs them if it says so. A configuration error means that the sink is not
 /// verifiable, and any other error that the run is inconclusive.
@@ -158,9 +160,14 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
             if is_thorough && !topics.iter().any(is_unexplained) {
                 break;
             }
-            for table in std::mem::take(&mut others) {
-                let (name, probed) =
-                    (table.name.clone(), probe(shared, table, is_thorough, &mut run.sink, run.control));
+            let tables = std::mem::take(&mut others);
+            let mut samples = Samples::new();
+            for (index, table) in tables.iter().enumerate() {
+                if index.is_multiple_of(PROBED_TOGETHER) {
+                    samples = prepare(shared, &tables[index..tables.len().min(index + PROBED_TOGETHER)], &mut run.sink);
+                }
+
+                let probed = probe(shared, table.clone(), &mut samples, is_thorough, &mut run.sink, run.control);
                 run.control.check()?;
                 match probed {
                     Ok(probed)
@@ -175,7 +182,7 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
                         add_feed(run, probed);
                     }
                     Err(error) => {
-                        let table = run.tables.named(&name);
+                        let table = run.tables.named(&table.name);
                         run.tables.all[table].give_up(Verdict::Inconclusive, &error.message);
                     }
                 }

@@ -2,7 +2,7 @@
 
 use super::target::{Directory, relative};
 use levada_connector_api::{ConnectorError, Result};
-use levada_connector_file_sink::sink::{Catalog, Existing, StoredFiles};
+use levada_connector_file_sink::sink::{Catalog, Existing, StoredFile, StoredFiles};
 use levada_connector_support::local_files;
 use std::{
     fs::{self, File},
@@ -12,25 +12,26 @@ use std::{
 };
 
 impl StoredFiles for Directory {
-    fn read(
-        &self,
-        prefix: &str,
-        is_wanted: &dyn Fn(&str) -> bool,
-        each: &mut dyn FnMut(&str, File) -> Result<()>,
-    ) -> Result<()> {
+    fn each_file(&self, prefix: &str, each: &mut dyn FnMut(StoredFile) -> Result<()>) -> Result<()> {
         // A directory that is not mounted must not look like empty tables.
         fs::metadata(&self.root).map_err(|error| unreadable(&self.root, &error))?;
 
         let mut outcome = Ok(());
         let listed = self.list(prefix, &mut |name| {
-            if is_wanted(name) {
-                outcome = open(&self.root.join(relative(name))).and_then(|file| each(name, file));
-            }
+            outcome = each(StoredFile { name: name.to_owned(), ..StoredFile::default() });
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
 
         listed.map_err(|error| ConnectorError::fatal(error.to_string()))?;
         outcome
+    }
+
+    fn open_file(&self, file: &StoredFile) -> Result<File> {
+        open(&self.root.join(relative(&file.name)))
+    }
+
+    fn is_remote(&self) -> bool {
+        false
     }
 
     fn attributes(&self, name: &str) -> Result<Option<Existing>> {

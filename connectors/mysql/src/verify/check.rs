@@ -26,7 +26,7 @@ use levada_table_sync::source::Phase;
 use serde_json::{Value as Json, json};
 use std::{
     cell::RefCell,
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -122,6 +122,13 @@ impl Verifier {
             pin: ServerPin { class, server: None },
             emitter,
         })
+    }
+
+    fn recent_session(&mut self) -> Result<Session> {
+        match self.runtime.block_on(self.session.reuse(Session::close)) {
+            Some(session) => Ok(session),
+            None => self.runtime.block_on(Box::pin(open(&self.config, &self.pin))),
+        }
     }
 
     fn end_scans(&mut self) {
@@ -281,12 +288,9 @@ impl SourceCheck for Verifier {
         page_rows: usize,
         each: &mut dyn FnMut(SourceRecord, Row) -> api::Result<()>,
     ) -> api::Result<()> {
+        let mut session = self.recent_session()?;
         let (filter, table) = (self.override_of(name).map(str::to_owned), find(&self.tables, name)?);
         let (runtime, emitter, filter) = (&self.runtime, &mut self.emitter, filter.as_deref());
-        let mut session = match runtime.block_on(self.session.reuse(Session::close)) {
-            Some(session) => session,
-            None => runtime.block_on(Box::pin(open(&self.config, &self.pin)))?,
-        };
         let source = source(emitter, table);
         // This runs outside the runtime, because a sink or a converter may block on a runtime of its own.
         let mut take = |row: &net::Row| -> api::Result<()> {
@@ -326,6 +330,31 @@ impl SourceCheck for Verifier {
         };
         self.session.keep(session);
         outcome
+    }
+
+    fn samples(&mut self, names: &[String]) -> api::Result<BTreeMap<String, Option<SourceRecord>>> {
+        let mut session = self.recent_session()?;
+        let mut events = BTreeMap::new();
+        for name in names {
+            if self.override_of(name).is_some() {
+                continue;
+            }
+
+            let table = find(&self.tables, name)?;
+            let sql = table.select(&Selection { limit: Some(1), ..Selection::default() })?;
+            let event = match self.runtime.block_on(session.query(&sql)).during(READING)?.pop() {
+                Some(row) if row.packet().len() > BATCH_BYTES => continue,
+                Some(row) => {
+                    let source = source(&mut self.emitter, table);
+                    Some(snapshot_event(&mut self.emitter, table, table.decode(&row)?, source)?)
+                }
+                None => None,
+            };
+            events.insert(name.clone(), event);
+        }
+
+        self.session.keep(session);
+        Ok(events)
     }
 
     fn example(&mut self, name: &str) -> api::Result<SourceRecord> {

@@ -1,7 +1,7 @@
 //! The source's side of a verification: barriers, and the captured rows as events. It uses neither the slot nor the task.
 
 use super::{
-    machine::{Capture, emit_repair, lost_position, take_absence},
+    machine::{Capture, Planner, emit_repair, lost_position, take_absence},
     server::{self, Database},
     shell::wall_time,
 };
@@ -17,6 +17,7 @@ use crate::{
     quoting::identifier,
     table::{DecodedRow, Table, with_text_for},
 };
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, ConnectorError, SourceOffset, SourceRecord,
     packed::{PolledRecord, RowBuffer},
@@ -41,12 +42,16 @@ use tokio::runtime::Runtime;
 /// The limits of a batch of lines between the two threads of a scan (invariant 9).
 const BATCH_LINES: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
+/// A table with a larger sample is left to a scan, so that many samples fit into memory.
+const SAMPLE_BYTES: usize = 256 << 10;
 
 /// Opens a session for each call, because minutes may pass between two calls. Only consecutive scans share one.
 pub(crate) struct Verifier {
     config: SourceConfig,
     capture: Capture,
     tables: HashMap<String, (TableInfo, Table)>,
+    /// The tables that were sampled. A verification scans them in that order.
+    sampled: Vec<String>,
     /// The offsets of a mirror's copies when the last barrier was reached, by table name.
     copies: RefCell<BTreeMap<String, SourceOffset>>,
     /// Set at each barrier if the targets keep dropped partitions.
@@ -79,6 +84,7 @@ impl Verifier {
             config,
             capture,
             tables: HashMap::new(),
+            sampled: Vec::new(),
             copies: RefCell::default(),
             partitions: None,
             session: RecentSession::default(),
@@ -120,12 +126,58 @@ async fn open(config: &SourceConfig) -> Result<Database<'_>> {
     Ok(database)
 }
 
+async fn reuse(session: &mut RecentSession<Sql>, config: &SourceConfig) -> Result<Sql> {
+    match session.reuse(async |sql| drop(sql)).await {
+        Some(sql) => Ok(sql),
+        None => Ok(open(config).await?.sql),
+    }
+}
+
+fn paged_read<'a>(planner: &'a Planner, info: &'a TableInfo, table: &Table, page_rows: usize) -> PagedRead<'a> {
+    let names = table.column_names();
+    let mut from = server::row_source(info, table);
+    let mut key = Vec::new();
+    if let Some(query) = planner.override_of(&info.id) {
+        from = format!("({}) levada_override", server::bare(query));
+    } else if planner.has_order(info, table) {
+        let place = |key: &String| names.iter().position(|name| name == key);
+        key = planner.key_of(info).iter().filter_map(|key| Some((key.as_str(), place(key)?))).collect();
+    }
+
+    let columns = names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
+    PagedRead { columns, from, condition: info.published.rows.as_deref(), key, page_rows }
+}
+
+/// What the sample of a table has found.
+enum Sample {
+    Line(Bytes),
+    Empty,
+    TooLarge,
+}
+
+/// Runs the statements of samples together. It ends at the first error, so that the waits for locks do not add up.
+async fn read_samples(sql: &Sql, statements: &[String]) -> Result<Vec<Sample>> {
+    let read = async |statement: &String| {
+        let mut sample = Sample::Empty;
+        let take = async |line: Bytes| {
+            sample = if line.len() > SAMPLE_BYTES { Sample::TooLarge } else { Sample::Line(line) };
+            Ok(())
+        };
+        sql.copy_out("the table can't be read", statement, take).await?;
+        Ok::<_, Error>(sample)
+    };
+
+    let in_flight = if sql.can_pipeline() { statements.len().max(1) } else { 1 };
+    stream::iter(statements).map(read).buffered(in_flight).try_collect().await
+}
+
 /// Reads on a second thread. `each` runs outside the runtime, because a sink or a converter may block on a runtime of its own.
 fn read_lines(
     runtime: &Runtime,
     config: &SourceConfig,
     session: &mut RecentSession<Sql>,
     read: &PagedRead<'_>,
+    next: Option<&PagedRead<'_>>,
     each: &mut dyn FnMut(&Bytes) -> api::Result<()>,
 ) -> api::Result<()> {
     let (sender, batches) = mpsc::sync_channel::<Vec<Bytes>>(1);
@@ -142,11 +194,8 @@ fn read_lines(
             send(std::mem::take(&mut lines))
         };
         let sql = runtime.block_on(Box::pin(async {
-            let sql = match session.reuse(async |sql| drop(sql)).await {
-                Some(sql) => sql,
-                None => open(config).await?.sql,
-            };
-            read.run(&sql, take).await?;
+            let sql = reuse(session, config).await?;
+            read.run(&sql, next, take).await?;
             Ok::<_, Error>(sql)
         }))?;
         session.keep(sql);
@@ -228,6 +277,7 @@ fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
 impl SourceCheck for Verifier {
     fn tables(&mut self) -> api::Result<Vec<SourceTable>> {
         self.session.take();
+        self.sampled.clear();
         let (config, planner) = (&self.config, &mut self.capture.planner);
         planner.copies = Copies::load(self.copies.borrow().clone()).with_types(datatype::TYPE_RULES);
         let planned = self.runtime.block_on(Box::pin(async {
@@ -304,22 +354,42 @@ impl SourceCheck for Verifier {
     ) -> api::Result<()> {
         let (moment, (info, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
         let (Capture { planner, output, .. }, names) = (&mut self.capture, table.column_names());
-        let (mut from, mut key) = (server::row_source(info, table), Vec::new());
-        if let Some(query) = planner.override_of(&info.id) {
-            from = format!("({}) levada_override", server::bare(query));
-        } else if planner.has_order(info, table) {
-            let place = |key: &String| names.iter().position(|name| name == key);
-            key = planner.key_of(info).iter().filter_map(|key| Some((key.as_str(), place(key)?))).collect();
-        }
-        let columns = names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
-        let read = PagedRead { columns, from: &from, condition: info.published.rows.as_deref(), key, page_rows };
+        let read = paged_read(planner, info, table, page_rows);
+        let next = self.sampled.iter().skip_while(|other| *other != name).nth(1).and_then(|next| self.tables.get(next));
+        let next = next.map(|(info, table)| paged_read(planner, info, table, page_rows));
+
         let mut plan = Cow::Borrowed(table);
-        read_lines(&self.runtime, &self.config, &mut self.session, &read, &mut |line| {
+        read_lines(&self.runtime, &self.config, &mut self.session, &read, next.as_ref(), &mut |line| {
             let decoded = decode(&mut plan, line)?;
             let mut row = Row::with_capacity(names.len(), line.len());
             split_line(line, &mut row);
             each(output.emitter.read(&plan, decoded, &moment).unpack(), row)
         })
+    }
+
+    fn samples(&mut self, names: &[String]) -> api::Result<BTreeMap<String, Option<SourceRecord>>> {
+        self.sampled.extend_from_slice(names);
+        let tables = names.iter().map(|name| find(&self.tables, name)).collect::<Result<Vec<_>>>()?;
+        let planner = &self.capture.planner;
+        let statements: Vec<_> =
+            tables.iter().map(|(info, table)| paged_read(planner, info, table, 1).sample()).collect();
+
+        let sql = self.runtime.block_on(Box::pin(reuse(&mut self.session, &self.config)))?;
+        let samples = self.runtime.block_on(Box::pin(read_samples(&sql, &statements)))?;
+        self.session.keep(sql);
+
+        let moment = moment(&mut self.capture);
+        let mut events = BTreeMap::new();
+        for ((name, (_, table)), sample) in names.iter().zip(tables).zip(samples) {
+            let mut plan = Cow::Borrowed(table);
+            let row = match sample {
+                Sample::Line(line) => Some(decode(&mut plan, &line)?),
+                Sample::Empty => None,
+                Sample::TooLarge => continue,
+            };
+            events.insert(name.clone(), row.map(|row| self.capture.output.emitter.read(&plan, row, &moment).unpack()));
+        }
+        Ok(events)
     }
 
     fn example(&mut self, name: &str) -> api::Result<SourceRecord> {

@@ -269,6 +269,11 @@ impl Sql {
         self.end_implicit(action, is_begun, prepared.map_err(|error| Error::sql(action, &error))).await
     }
 
+    /// Whether several copies may be in flight. A pooler may release its server connection after the first.
+    pub(crate) fn can_pipeline(&self) -> bool {
+        self.pooled.is_none()
+    }
+
     /// Whether the server has ended it.
     pub(crate) fn is_closed(&self) -> bool {
         self.client.is_closed()

@@ -24,10 +24,10 @@ use std::{
     cell::RefCell,
     fmt::Display,
     io,
-    sync::{Arc, OnceLock, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
-use tokio::time::timeout;
+use tokio::{sync::OnceCell, time::timeout};
 use tokio_postgres::CancelToken;
 
 /// The time limit for cancelling the statement of an interrupted batch.
@@ -43,7 +43,7 @@ pub(super) struct Postgres {
     pub settings: Settings,
     pub placeholder: Placeholder,
     /// The decimal places of `money` in the database's locale, once a table has needed them.
-    pub money_scale: OnceLock<u8>,
+    pub money_scale: OnceCell<u8>,
     has_time_limits: bool,
 }
 
@@ -55,6 +55,12 @@ pub(super) struct Connection {
     pub loads: Loads,
 }
 
+impl Connection {
+    pub(super) fn new(session: Arc<Session>) -> Self {
+        Self { session, stages: Stages::default(), loads: Loads::default() }
+    }
+}
+
 /// Opens a task's sessions, and can diagnose or cancel the current one from a second session.
 pub(super) struct Supervisor {
     probe: ProbeTarget,
@@ -64,14 +70,13 @@ pub(super) struct Supervisor {
 
 /// Reads the decimal places of `money` once. The sink's own sessions have the C locale.
 pub(super) async fn money_scale(database: &Postgres) -> Result<u8, Failure> {
-    if let Some(scale) = database.money_scale.get() {
-        return Ok(*scale);
-    }
-    let settings = &database.settings;
-    let (hosts, options) = (Dialer::new(&settings.connection)?, settings.url.get("options").unwrap_or_default());
-    let sql = Box::pin(connect_to_primary_except(&hosts, &settings.login, None, options, "lc_monetary")).await?;
-    let scale = catalog::money_scale(&sql).await?;
-    Ok(*database.money_scale.get_or_init(|| scale))
+    let read = async || -> Result<u8, Failure> {
+        let settings = &database.settings;
+        let (hosts, options) = (Dialer::new(&settings.connection)?, settings.url.get("options").unwrap_or_default());
+        let sql = Box::pin(connect_to_primary_except(&hosts, &settings.login, None, options, "lc_monetary")).await?;
+        Ok(catalog::money_scale(&sql).await?)
+    };
+    database.money_scale.get_or_try_init(read).await.copied()
 }
 
 impl Database for Postgres {
@@ -85,7 +90,7 @@ impl Database for Postgres {
         let settings = Settings::read(dialect, config)?;
         Ok(Self {
             placeholder: Placeholder::new(&settings.placeholder),
-            money_scale: OnceLock::new(),
+            money_scale: OnceCell::new(),
             has_time_limits: true,
             settings,
         })
@@ -120,7 +125,7 @@ impl Database for Postgres {
         }
         supervisor.probe.pid.store(session.pid(), Ordering::Relaxed);
         supervisor.cancel_token.replace(Some(session.cancel_token()));
-        Ok(Connection { session: Arc::new(session), stages: Stages::default(), loads: Loads::default() })
+        Ok(Connection::new(Arc::new(session)))
     }
 
     fn retries_connect(_supervisor: &Supervisor, _error: &Failure, context: &dyn SinkTaskContext) -> bool {

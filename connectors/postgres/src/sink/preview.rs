@@ -48,6 +48,7 @@ impl Preview for Postgres {
                 copies: true,
                 spares_children: false,
                 watches_triggers: false,
+                strict_keys: Vec::new(),
                 columns,
             },
             create,

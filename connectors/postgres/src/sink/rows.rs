@@ -403,6 +403,7 @@ mod tests {
             copies: true,
             spares_children: false,
             watches_triggers: false,
+            strict_keys: Vec::new(),
             columns,
         })
     }

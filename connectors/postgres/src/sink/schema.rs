@@ -18,6 +18,12 @@ use std::sync::Arc;
 use tokio_postgres::SimpleQueryRow;
 use version::{Versions, version_sql};
 
+/// An expression for [`Table::strict_keys`] of the relation `c`, in JSON.
+const STRICT_KEYS: &str = "(SELECT json_agg(k.names) FROM pg_index i, LATERAL (SELECT array_agg(a.attname) AS names \
+     FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum = ANY (i.indkey) AND a.attnotnull) k \
+     WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL \
+     AND i.indnatts = cardinality(k.names) AND (c.relkind = 'p' OR NOT c.relhassubclass))";
+
 /// A column.
 #[derive(Clone, Debug)]
 pub(super) struct Column {
@@ -61,6 +67,8 @@ pub(super) struct Table {
     pub spares_children: bool,
     /// Whether its version also changes with its triggers, foreign keys and rules, because a mirror cannot skip them.
     pub watches_triggers: bool,
+    /// The sets of columns that are unique and not null in all its rows.
+    pub strict_keys: Vec<Vec<String>>,
     /// Columns in order.
     pub columns: Vec<Column>,
 }
@@ -119,7 +127,7 @@ pub(super) async fn load(session: &Session, name: &TableName, settings: &Setting
              AND {place} AND {condition} ORDER BY array_position(current_schemas(false), n.nspname)"
         );
         let sql = format!(
-            "SELECT c.oid, n.nspname, c.relname, c.relkind, {}, {} {candidates}; {}",
+            "SELECT c.oid, n.nspname, c.relname, c.relkind, {}, {}, {STRICT_KEYS} {candidates}; {}",
             version_sql("c.oid", session.lacks_replica_role),
             has_only_own_rows_sql(settings),
             columns_sql(&format!("(SELECT c.oid {candidates} LIMIT 1)"))
@@ -155,6 +163,7 @@ pub(super) async fn load(session: &Session, name: &TableName, settings: &Setting
         copies,
         spares_children,
         watches_triggers: session.lacks_replica_role,
+        strict_keys: first.get(6).and_then(|keys| serde_json::from_str(keys).ok()).unwrap_or_default(),
         columns,
     }))
 }

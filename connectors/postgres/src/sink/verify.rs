@@ -20,7 +20,7 @@ use levada_connector_jdbc::sink::{
     columns::Mismatch,
     verify::{Scan, Stored, Verify},
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// The longest wait for a row.
 const READ_TIMEOUT: Duration = Duration::from_secs(600);
@@ -76,6 +76,11 @@ impl Verify for Postgres {
         Ok(values)
     }
 
+    fn share(connection: &Connection) -> Option<Connection> {
+        // A pooler may release its server connection after the first response.
+        connection.session.keeps_state().then(|| Connection::new(Arc::clone(&connection.session)))
+    }
+
     async fn open_reader(&self) -> Result<Sql, Failure> {
         let dialer = Dialer::new(&self.settings.connection)?;
         let options = self.settings.url.get("options").unwrap_or_default();
@@ -95,26 +100,11 @@ impl Verify for Postgres {
         scan: Scan<'_, Table>,
         each: &mut dyn FnMut(&Row) -> Result<()>,
     ) -> Result<(), Failure> {
-        let (table, action) = (scan.table, "the table's key can't be read");
-        let names: Vec<_> = scan.keys.iter().map(|key| table.columns[*key].name.as_str()).collect();
-        // Pages would skip the duplicates of a key that is not unique.
-        let unique = format!(
-            "SELECT 1 FROM pg_index i JOIN pg_class c ON c.oid = i.indrelid WHERE c.oid = {} AND i.indisunique \
-             AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL AND (c.relkind = 'p' OR NOT c.relhassubclass) \
-             AND i.indnatts = {} AND i.indnatts = (SELECT count(*) FROM pg_attribute a WHERE a.attrelid = c.oid \
-             AND a.attnum = ANY (i.indkey) AND a.attnotnull AND a.attname::text = ANY (ARRAY[{}]::text[]))",
-            table.oid,
-            names.len(),
-            names.iter().map(|name| literal(name)).collect::<Vec<_>>().join(", ")
-        );
-        let key =
-            if sql.row(action, &unique).await?.is_some() { names.into_iter().zip(0..).collect() } else { Vec::new() };
-        let column =
-            |column: &Option<usize>| column.map_or("NULL".to_owned(), |at| identifier(&table.columns[at].name));
-        let columns = scan.columns.iter().map(column).collect::<Vec<_>>().join(", ");
-        let read = PagedRead { columns, from: &table.rows_sql(), condition: None, key, page_rows: scan.page_rows };
+        let read = paged_read(&scan);
+        let next = scan.next.as_deref().map(paged_read);
+
         let (mut row, mut failure) = (Row::default(), None);
-        let outcome = read.run(sql, |line| {
+        let outcome = read.run(sql, next.as_ref(), |line| {
             row.clear();
             split_line(line, &mut row);
             each(&row).map_err(|error| {
@@ -125,6 +115,19 @@ impl Verify for Postgres {
         let outcome = outcome.await;
         failure.map_or(outcome.map_err(Failure::from), |error| Err(error.into()))
     }
+}
+
+fn paged_read<'a>(scan: &Scan<'a, Table>) -> PagedRead<'a> {
+    let table = scan.table;
+    let names: Vec<_> = scan.keys.iter().map(|key| table.columns[*key].name.as_str()).collect();
+
+    // Pages would skip the duplicates of a key that is not unique.
+    let is_key = |key: &Vec<String>| key.len() == names.len() && key.iter().all(|name| names.contains(&name.as_str()));
+    let key = if table.strict_keys.iter().any(is_key) { names.into_iter().zip(0..).collect() } else { Vec::new() };
+
+    let column = |column: &Option<usize>| column.map_or("NULL".to_owned(), |at| identifier(&table.columns[at].name));
+    let columns = scan.columns.iter().map(column).collect::<Vec<_>>().join(", ");
+    PagedRead { columns, from: table.rows_sql(), condition: None, key, page_rows: scan.page_rows }
 }
 
 /// Whether the column certainly stores this text with its meaning, so that the server need not be asked.

@@ -1,9 +1,9 @@
-//! Downloads the bucket's objects for a verification, one at a time.
+//! Downloads the bucket's objects for a verification.
 
 use super::object::existing;
 use crate::{config::StoreSettings, doctor};
 use levada_connector_api::{ConnectorError, Result};
-use levada_connector_file_sink::sink::{Existing, StoredFiles};
+use levada_connector_file_sink::sink::{Existing, StoredFile, StoredFiles};
 use levada_connector_support::{disk_space::free_bytes, nameless_file, spill_directory};
 use levada_store::{Error, ErrorKind, Listed, NextPage, Store};
 use std::{
@@ -55,23 +55,27 @@ impl StoredObjects {
 }
 
 impl StoredFiles for StoredObjects {
-    fn read(
-        &self,
-        prefix: &str,
-        is_wanted: &dyn Fn(&str) -> bool,
-        each: &mut dyn FnMut(&str, File) -> Result<()>,
-    ) -> Result<()> {
+    fn each_file(&self, prefix: &str, each: &mut dyn FnMut(StoredFile) -> Result<()>) -> Result<()> {
         let mut next = Some(NextPage::After(String::new()));
         while let Some(page) = next {
             let listing = self.client.list(&(), prefix, &page);
             let listing = listing.map_err(|error| doctor::explained(&self.store, error))?;
 
-            for object in listing.objects.iter().filter(|object| is_wanted(&object.key)) {
-                each(&object.key, self.download(object)?)?;
+            for Listed { key, size, version, .. } in listing.objects {
+                each(StoredFile { name: key, size, version })?;
             }
             next = listing.next;
         }
         Ok(())
+    }
+
+    fn open_file(&self, file: &StoredFile) -> Result<File> {
+        let StoredFile { name, size, version } = file.clone();
+        self.download(&Listed { key: name, size, version, modified: 0 })
+    }
+
+    fn is_remote(&self) -> bool {
+        true
     }
 
     fn attributes(&self, name: &str) -> Result<Option<Existing>> {

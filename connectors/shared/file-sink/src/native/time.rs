@@ -7,7 +7,6 @@ use levada_connector_api::{
 };
 use levada_formats::{Clock, NativeType, TimeUnit, time_type::TimeType};
 use levada_java_compat::calendar::{civil, days};
-use std::fmt::Write as _;
 
 const SECOND: i128 = 1_000_000_000;
 const DAY: i128 = 86_400 * SECOND;
@@ -73,32 +72,37 @@ impl TimeField {
 
     /// The value in ISO 8601, with `Z` if it is in UTC, or `infinity` or `-infinity`.
     pub fn text<'a>(self, value: impl Into<ValueRef<'a>>) -> Result<String, Unfit> {
-        let nanos = match self.read(value)? {
-            Moment::At(nanos) => nanos,
-            Moment::Infinity => return Ok("infinity".to_owned()),
-            Moment::MinusInfinity => return Ok("-infinity".to_owned()),
-        };
         let mut text = String::with_capacity(32);
+        self.write(self.read(value)?, &mut text);
+        Ok(text)
+    }
+
+    /// Appends the [text](Self::text) of a value that it has read.
+    pub(crate) fn write(self, moment: Moment, text: &mut String) {
+        let nanos = match moment {
+            Moment::At(nanos) => nanos,
+            Moment::Infinity => return text.push_str("infinity"),
+            Moment::MinusInfinity => return text.push_str("-infinity"),
+        };
         let clock = match self.native {
             NativeType::Time(_, clock) => {
                 // MySQL's TIME can be negative, and longer than a day.
                 text.push_str(if nanos < 0 { "-" } else { "" });
-                write_clock(nanos.abs(), &mut text);
+                write_clock(nanos.abs(), text);
                 clock
             }
             NativeType::Timestamp(_, clock) => {
-                write_date(nanos.div_euclid(DAY) as i64, &mut text);
+                write_date(nanos.div_euclid(DAY) as i64, text);
                 text.push('T');
-                write_clock(nanos.rem_euclid(DAY), &mut text);
+                write_clock(nanos.rem_euclid(DAY), text);
                 clock
             }
             NativeType::Date | NativeType::Uuid => {
-                write_date(nanos.div_euclid(DAY) as i64, &mut text);
+                write_date(nanos.div_euclid(DAY) as i64, text);
                 Clock::Local
             }
         };
         text.push_str(if clock == Clock::Utc { "Z" } else { "" });
-        Ok(text)
     }
 }
 
@@ -146,7 +150,16 @@ fn unit_ns(native: NativeType) -> i128 {
     }
 }
 
-// Writing to a String cannot fail.
+/// Appends `prefix`, and a number with at least `width` digits. This is several times faster than `write!`.
+fn write_padded(prefix: &str, number: impl itoa::Integer, width: usize, out: &mut String) {
+    let mut buffer = itoa::Buffer::new();
+    let digits = buffer.format(number);
+
+    out.push_str(prefix);
+    out.extend(std::iter::repeat_n('0', width.saturating_sub(digits.len())));
+    out.push_str(digits);
+}
+
 fn write_date(days: i64, out: &mut String) {
     let (year, month, day) = civil(days);
     let sign = match year {
@@ -154,18 +167,23 @@ fn write_date(days: i64, out: &mut String) {
         0..10_000 => "",
         _ => "+",
     };
-    let _ = write!(out, "{sign}{:04}-{month:02}-{day:02}", year.abs());
+    write_padded(sign, year.abs(), 4, out);
+    write_padded("-", month, 2, out);
+    write_padded("-", day, 2, out);
 }
 
 fn write_clock(nanos: i128, out: &mut String) {
     let (seconds, fraction) = ((nanos / SECOND) as i64, (nanos % SECOND) as u32);
-    let _ = write!(out, "{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
-    let _ = match fraction {
-        0 => Ok(()),
-        _ if fraction % 1_000_000 == 0 => write!(out, ".{:03}", fraction / 1_000_000),
-        _ if fraction % 1000 == 0 => write!(out, ".{:06}", fraction / 1000),
-        _ => write!(out, ".{fraction:09}"),
-    };
+    write_padded("", seconds / 3600, 2, out);
+    write_padded(":", seconds / 60 % 60, 2, out);
+    write_padded(":", seconds % 60, 2, out);
+
+    match fraction {
+        0 => {}
+        _ if fraction % 1_000_000 == 0 => write_padded(".", fraction / 1_000_000, 3, out),
+        _ if fraction % 1000 == 0 => write_padded(".", fraction / 1000, 6, out),
+        _ => write_padded(".", fraction, 9, out),
+    }
 }
 
 /// Parses a date or a timestamp, and reports whether it is a date. A timestamp without an offset is taken as UTC. Unlike

@@ -75,7 +75,7 @@ pub use settings::{FileKind, Layout, Nulls, Rotation, SchemaAffix, Settings};
 pub use target::{Catalog, CatalogError, MAX_RECORD_BYTES, Output, RetryPolicy, StoredRecord, Target};
 pub use task::{FilesTask, preview::preview};
 pub use verify::{
-    AddedColumns, Image, MissingColumn, RecordedChange, RecordedChanges, StoredChanges, StoredFiles, can_verify,
-    push_cell, verifier,
+    AddedColumns, Image, MissingColumn, RecordedChange, RecordedChanges, StoredChanges, StoredFile, StoredFiles,
+    can_verify, push_cell, verifier,
 };
 pub use written::WrittenFiles;

@@ -16,19 +16,26 @@ use super::{
     typing::Typings,
 };
 use crate::{recent::RecentSession, runtime::runtime};
+use futures_util::future::{join, join_all};
 use levada_connector_api::{
     Config, ConnectorError, Result, SinkRecord, Value,
     verify::{CatalogFinding, Cell, Column, Effect, Kind, Layout, Row, Symptom, TargetCheck},
 };
 use levada_connector_support::problems::Problems;
 use levada_table_sync::format::{Reload, announced_schema};
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap, VecDeque},
+    sync::Arc,
+};
 use tokio::runtime::Runtime;
 
 /// The maximum number of expressions in one query.
 const MAX_EXPRESSIONS: usize = 500;
 /// The maximum size of such a query, unless it has only one expression.
 const MAX_QUERY_BYTES: usize = 256 << 10;
+
+/// The tables whose catalog queries share their round trips.
+const PIPELINED_TABLES: usize = 64;
 
 /// What [`Verify::stored`] has written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +57,17 @@ pub struct Scan<'a, T> {
     pub keys: Vec<usize>,
     /// The rows of one statement, if a unique index on the key allows pages.
     pub page_rows: usize,
+    /// The scan that probably follows, which a driver may prepare meanwhile.
+    pub next: Option<Box<Self>>,
+}
+
+impl<'a, T: TableDescription> Scan<'a, T> {
+    fn of(table: &'a T, layout: &Layout, page_rows: usize) -> Self {
+        let names = table.names();
+        let columns: Vec<_> = layout.columns.iter().map(|column| names.find(&column.name).ok()).collect();
+        let keys = columns.iter().take(layout.key_columns).flatten().copied().collect();
+        Self { table, columns, keys, page_rows, next: None }
+    }
 }
 
 /// How a driver reads values back.
@@ -86,6 +104,11 @@ pub trait Verify: Preview + Mirroring {
         each: &mut dyn FnMut(&Row) -> Result<()>,
     ) -> DriverResult<(), Self>;
 
+    /// Another handle of a connection, if that can have the queries of several in flight.
+    fn share(_connection: &Self::Connection) -> Option<Self::Connection> {
+        None
+    }
+
     /// Opens a connection that creates nothing.
     async fn connect_to_read(&self, dialer: &Self::Dialer) -> DriverResult<Self::Connection, Self> {
         self.connect(dialer).await
@@ -105,6 +128,10 @@ pub(super) fn open<D: Verify>(dialect: Dialect, config: &Config) -> Result<Box<d
         tables: HashMap::new(),
         routes: HashMap::new(),
         sources: HashMap::new(),
+        successors: HashMap::new(),
+        last_mapped: None,
+        unchecked: VecDeque::new(),
+        checked: HashMap::new(),
         scratch: Vec::new(),
         database,
     };
@@ -147,6 +174,13 @@ struct Projector<D: Verify> {
     routes: HashMap<Arc<str>, Route>,
     /// Under `preset=mirror`, the source of each table. The first record is one of a scan, so it has the present definition.
     sources: HashMap<String, Translation>,
+    /// For each mapped table, the layout of the one that was mapped next. A verification scans them in that order.
+    successors: HashMap<String, Option<Arc<Layout>>>,
+    last_mapped: Option<String>,
+    /// The scanned tables whose definitions have not been read again.
+    unchecked: VecDeque<String>,
+    /// The results of those that were read together with another one.
+    checked: HashMap<String, Vec<CatalogFinding>>,
     scratch: Vec<u8>,
 }
 
@@ -213,6 +247,10 @@ impl<D: Verify> Projector<D> {
         records: &[SinkRecord],
         untyped: &HashMap<usize, String>,
     ) -> DriverResult<Vec<(usize, Effect)>, D> {
+        if records.iter().any(|record| record.topic != records[0].topic) {
+            Box::pin(self.describe_together(records)).await?;
+        }
+
         let (mut effects, mut pending) = (Vec::with_capacity(records.len()), Vec::new());
         for (index, record) in records.iter().enumerate() {
             let effect = match untyped.get(&index) {
@@ -241,6 +279,31 @@ impl<D: Verify> Projector<D> {
             }
         }
         Ok(effects)
+    }
+
+    /// Describes the new tables of `records` in few round trips. A table with an error is left to [`Self::mapping`].
+    async fn describe_together(&mut self, records: &[SinkRecord]) -> DriverResult<(), D> {
+        let settings = self.database.settings();
+        let name = |record: &SinkRecord| match Route::direct(settings, record).ok()? {
+            Some(route) => Some(route.table),
+            None => table_name(settings, record).ok(),
+        };
+
+        let by_topic: BTreeMap<_, _> = records.iter().map(|record| (&record.topic, record)).collect();
+        let mut names: Vec<_> = by_topic.into_values().filter_map(name).collect();
+        names.retain(|name| !self.tables.contains_key(&name.to_string()));
+
+        for group in names.chunks(PIPELINED_TABLES) {
+            let connection = self.connection().await?;
+            let mut handles: Vec<_> = group.iter().map_while(|_| D::share(&connection)).collect();
+            let loads = handles.iter_mut().zip(group).map(|(handle, name)| self.database.load_table(handle, name));
+
+            for (name, table) in group.iter().zip(join_all(loads).await) {
+                self.tables.extend(table.ok().map(|table| (name.to_string(), (name.clone(), table.map(Arc::new)))));
+            }
+            self.connection.keep(connection);
+        }
+        Ok(())
     }
 
     /// Fills in cells. Returns false if the database rejects one of several values.
@@ -375,6 +438,8 @@ impl<D: Verify> Projector<D> {
         if !self.tables.contains_key(&label) {
             let table = self.database.load_table(&mut connection, &name).await?;
             self.tables.insert(label.clone(), (name.clone(), table.map(Arc::new)));
+        }
+        if !self.sources.contains_key(&label) {
             let settings = self.database.settings();
             if let Some(schema) = record.value_schema.as_ref().filter(|_| settings.mirror.is_some()) {
                 let source = Translation::of(settings, &record.topic, event::row_schema(schema)).map_err(Mismatch)?;
@@ -403,20 +468,55 @@ impl<D: Verify> Projector<D> {
 
         columns.extend(homeless.iter().map(|field| Column::new(&field.name, Kind::Other(String::new()))));
         let layout = Arc::new(Layout::new(label, columns, plan.keys.len()));
+        if !self.successors.contains_key(&layout.table) {
+            let previous = self.last_mapped.replace(layout.table.clone());
+            self.successors.extend(previous.map(|previous| (previous, Some(Arc::clone(&layout)))));
+            self.successors.insert(layout.table.clone(), None);
+        }
         Ok(Mapping { plan, homeless: homeless.into_iter().map(|field| field.source).collect(), layout })
     }
 
+    /// Checks a table, and in the same round trips those that were scanned after it.
     async fn compare_catalog(&mut self, label: &str) -> DriverResult<Vec<CatalogFinding>, D> {
+        if let Some(known) = self.checked.remove(label) {
+            return Ok(known);
+        }
+        self.unchecked.retain(|other| other != label);
+
         let mut connection = self.connection().await?;
-        let findings = match (self.sources.get(label), self.tables.get(label)) {
-            (Some(source), Some((_, Some(table)))) => {
-                catalog_check::compare(&self.database, &mut connection, source, &**table).await?
-            }
-            (Some(_), _) => vec![CatalogFinding::MissingTable],
-            (None, _) => Vec::new(),
-        };
-        self.connection.keep(connection);
-        Ok(findings)
+        let others = self.unchecked.len().min(PIPELINED_TABLES);
+        let mut handles: Vec<_> = (0..others).map_while(|_| D::share(&connection)).collect();
+        let others: Vec<_> = self.unchecked.drain(..handles.len()).collect();
+
+        let checks = handles.iter_mut().zip(&others).map(|(handle, other)| self.check_definition(handle, other));
+        let (own, results) = join(self.check_definition(&mut connection, label), join_all(checks)).await;
+
+        // A table with an error is checked again in its own call.
+        self.checked.extend(others.into_iter().zip(results).filter_map(|(other, found)| Some((other, found.ok()?))));
+        if own.is_ok() {
+            self.connection.keep(connection);
+        }
+        own
+    }
+
+    /// Compares a table's definition with its source's. Fails if it has changed since its first use.
+    async fn check_definition(
+        &self,
+        connection: &mut D::Connection,
+        label: &str,
+    ) -> DriverResult<Vec<CatalogFinding>, D> {
+        let Some((name, known)) = self.tables.get(label) else { return Ok(Vec::new()) };
+
+        let current = self.database.load_table(connection, name).await?;
+        if current.as_ref().map(TableDescription::version) != known.as_ref().map(|table| table.version()) {
+            return Err(ConnectorError::fatal("the target table was created or altered during the run").into());
+        }
+
+        match (self.sources.get(label), known) {
+            (Some(source), Some(table)) => catalog_check::compare(&self.database, connection, source, &**table).await,
+            (Some(_), None) => Ok(vec![CatalogFinding::MissingTable]),
+            (None, _) => Ok(Vec::new()),
+        }
     }
 
     async fn scan(
@@ -426,24 +526,24 @@ impl<D: Verify> Projector<D> {
         each: &mut dyn FnMut(&Row) -> Result<()>,
     ) -> DriverResult<(), D> {
         let unknown = || ConnectorError::fatal(format!("no record has been mapped to table {}", layout.table));
-        let (name, known) = self.tables.get(&layout.table).cloned().ok_or_else(unknown)?;
-        if let Some(table) = &known {
-            let names = table.names();
-            let columns: Vec<_> = layout.columns.iter().map(|column| names.find(&column.name).ok()).collect();
-            let keys = columns.iter().take(layout.key_columns).flatten().copied().collect();
+        let (_, known) = self.tables.get(&layout.table).ok_or_else(unknown)?;
+
+        if let Some(table) = known {
+            let next = self.successors.get(&layout.table).and_then(Option::as_ref).and_then(|next| {
+                let (_, table) = self.tables.get(&next.table)?;
+                Some(Box::new(Scan::of(table.as_deref()?, next, page_rows)))
+            });
+
             let mut reader = match self.reader.reuse(D::close_reader).await {
                 Some(reader) => reader,
                 None => self.database.open_reader().await?,
             };
-            D::scan(&mut reader, Scan { table: &**table, columns, keys, page_rows }, each).await?;
+            D::scan(&mut reader, Scan { next, ..Scan::of(&**table, layout, page_rows) }, each).await?;
             self.reader.keep(reader);
         }
-        let mut connection = self.connection().await?;
-        let current = self.database.load_table(&mut connection, &name).await?;
-        self.connection.keep(connection);
-        if current.as_ref().map(TableDescription::version) != known.as_ref().map(|table| table.version()) {
-            return Err(ConnectorError::fatal("the target table was created or altered during the run").into());
-        }
+
+        self.checked.remove(&layout.table);
+        self.unchecked.push_back(layout.table.clone());
         Ok(())
     }
 }

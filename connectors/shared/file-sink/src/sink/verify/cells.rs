@@ -1,6 +1,6 @@
 //! Gives a value the same text in a record and in a file, also after its column has become text there. Pure.
 
-use crate::native::{DecimalField, TimeField, decimal_text};
+use crate::native::{DecimalField, TimeField};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_connector_api::{
     Schema, SchemaType, Value,
@@ -8,7 +8,7 @@ use levada_connector_api::{
 };
 use levada_formats::{Clock, NativeType, TimeUnit};
 use serde_json::Value as Json;
-use std::borrow::Cow;
+use std::fmt::Write as _;
 
 /// The kind of a list whose elements have several spellings, such as decimals and times.
 const TYPED_LIST: &str = "typed list";
@@ -38,15 +38,52 @@ pub(super) fn kind_of(schema: &Schema) -> Kind {
     }
 }
 
-/// Appends a value of a column of this kind.
-pub fn push(kind: &Kind, schema: Option<&Schema>, value: &Value, row: &mut Row) {
-    if value.is_null() {
-        return row.push(Cell::Null);
+/// What a schema means for the text of its values. Finding that takes longer than writing a value.
+#[derive(Clone, Copy)]
+pub(super) enum Form {
+    Time(TimeField),
+    Decimal(DecimalField),
+    Plain,
+}
+
+impl Form {
+    pub(super) fn of(kind: &Kind, schema: Option<&Schema>) -> Self {
+        let Some(schema) = schema else { return Self::Plain };
+        match TimeField::of(schema) {
+            Some(time) => Self::Time(time),
+            // The Parquet reader has no logical type for these.
+            None if *kind == Kind::Time && schema.kind == SchemaType::Int64 => {
+                Self::Time(TimeField { native: NativeType::Time(TimeUnit::Nanos, Clock::Local) })
+            }
+            None => DecimalField::of(schema).map_or(Self::Plain, Self::Decimal),
+        }
     }
 
-    let text = text(kind, schema, value);
-    let text = if *kind == Kind::Time { text.trim_end_matches('Z') } else { &*text };
-    row.push(Cell::Text(text.as_bytes()));
+    /// Appends a value of the column for which it was found.
+    pub(super) fn push(self, kind: &Kind, schema: Option<&Schema>, value: &Value, scratch: &mut String, row: &mut Row) {
+        if value.is_null() {
+            return row.push(Cell::Null);
+        }
+
+        let text = self.text(kind, schema, value, scratch);
+        let text = if matches!(kind, Kind::Time) { text.trim_end_matches('Z') } else { text };
+        row.push(Cell::Text(text.as_bytes()));
+    }
+
+    fn text<'a>(self, kind: &Kind, schema: Option<&Schema>, value: &'a Value, scratch: &'a mut String) -> &'a str {
+        scratch.clear();
+        match self {
+            Self::Time(time) if let Ok(moment) = time.read(value) => time.write(moment, scratch),
+            Self::Decimal(decimal) if let Ok(digits) = decimal.text(value) => scratch.push_str(&digits),
+            _ => return plain_text(kind, schema, value, scratch),
+        }
+        scratch
+    }
+}
+
+/// Appends a value of a column of this kind.
+pub fn push(kind: &Kind, schema: Option<&Schema>, value: &Value, row: &mut Row) {
+    Form::of(kind, schema).push(kind, schema, value, &mut String::new(), row);
 }
 
 /// Appends a member of a JSON file's row.
@@ -77,53 +114,41 @@ fn from_json(json: Json) -> Value {
     }
 }
 
-fn text<'a>(kind: &Kind, schema: Option<&Schema>, value: &'a Value) -> Cow<'a, str> {
-    if let Some(logical) = schema.and_then(|schema| logical_text(kind, schema, value)) {
-        return logical.into();
-    }
-
+/// The text of a value without a logical type. Writing to the empty string `out` cannot fail.
+fn plain_text<'a>(kind: &Kind, schema: Option<&Schema>, value: &'a Value, out: &'a mut String) -> &'a str {
     let keys = schema.and_then(|schema| schema.key_schema.as_deref());
     let items = schema.and_then(|schema| schema.value_schema.as_deref());
-    Cow::Owned(match value {
-        Value::Null => return "null".into(),
-        Value::String(text) => return text.as_str().into(),
-        Value::Boolean(flag) => flag.to_string(),
-        Value::Int8(number) => number.to_string(),
-        Value::Int16(number) => number.to_string(),
-        Value::Int32(number) => number.to_string(),
-        Value::Int64(number) => number.to_string(),
+    let mut digits = itoa::Buffer::new();
+
+    match value {
+        Value::Null => return "null",
+        Value::String(text) => return text.as_str(),
+        Value::Boolean(flag) => return if *flag { "true" } else { "false" },
+        Value::Int8(number) => out.push_str(digits.format(*number)),
+        Value::Int16(number) => out.push_str(digits.format(*number)),
+        Value::Int32(number) => out.push_str(digits.format(*number)),
+        Value::Int64(number) => out.push_str(digits.format(*number)),
         // Readers unite files of both precisions as doubles, so the float 0.1 and the double 0.1 differ.
-        Value::Float32(number) if *kind == Kind::Float64 => format!("{:e}", f64::from(*number)),
-        Value::Float64(number) if *kind == Kind::Float32 && !is_single(*number) => format!("double {number:e}"),
-        Value::Float32(number) => format!("{number:e}"),
-        Value::Float64(number) => format!("{number:e}"),
-        Value::Bytes(bytes) => format!("\\x{}", hex::encode(bytes)),
-        Value::Array(values) => list(values.iter().map(|item| element(kind, items, item))),
+        Value::Float32(number) if *kind == Kind::Float64 => _ = write!(out, "{:e}", f64::from(*number)),
+        Value::Float64(number) if *kind == Kind::Float32 && !is_single(*number) => _ = write!(out, "double {number:e}"),
+        Value::Float32(number) => _ = write!(out, "{number:e}"),
+        Value::Float64(number) => _ = write!(out, "{number:e}"),
+        Value::Bytes(bytes) => _ = write!(out, "\\x{}", hex::encode(bytes)),
+        Value::Array(values) => *out = list(values.iter().map(|item| element(kind, items, item))),
         Value::Map(entries) => {
-            list(entries.iter().flat_map(|(key, item)| [element(kind, keys, key), element(kind, items, item)]))
+            *out = list(entries.iter().flat_map(|(key, item)| [element(kind, keys, key), element(kind, items, item)]));
         }
         Value::Struct(parts) => {
             let fields = parts.schema.fields.iter().zip(&parts.values);
-            list(fields.map(|(field, part)| element(kind, Some(&field.schema), part)))
+            *out = list(fields.map(|(field, part)| element(kind, Some(&field.schema), part)));
         }
-    })
+    }
+    out
 }
 
 /// Whether single precision holds a number exactly.
 fn is_single(number: f64) -> bool {
     number.is_nan() || f64::from(number as f32).to_bits() == number.to_bits()
-}
-
-/// The text of a time or a decimal.
-fn logical_text(kind: &Kind, schema: &Schema, value: &Value) -> Option<String> {
-    match TimeField::of(schema) {
-        Some(time) => time.text(value).ok(),
-        // The Parquet reader has no logical type for these.
-        None if *kind == Kind::Time && schema.kind == SchemaType::Int64 => {
-            TimeField { native: NativeType::Time(TimeUnit::Nanos, Clock::Local) }.text(value).ok()
-        }
-        None => decimal_text(schema, value),
-    }
 }
 
 fn list(elements: impl Iterator<Item = String>) -> String {
@@ -132,11 +157,12 @@ fn list(elements: impl Iterator<Item = String>) -> String {
 
 /// A part of a nested value. Quotes keep strings apart from nulls and separators.
 fn element(kind: &Kind, schema: Option<&Schema>, value: &Value) -> String {
-    let text = text(kind, schema, value);
+    let mut scratch = String::new();
+    let text = Form::of(kind, schema).text(kind, schema, value, &mut scratch);
     match (kind, value) {
-        (Kind::Other(name), _) if name == TYPED_LIST => respelled(&text),
+        (Kind::Other(name), _) if name == TYPED_LIST => respelled(text),
         (_, Value::String(_)) => Json::from(text).to_string(),
-        _ => text.into_owned(),
+        _ => text.to_owned(),
     }
 }
 

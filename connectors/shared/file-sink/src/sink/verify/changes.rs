@@ -126,6 +126,10 @@ impl<'a> StoredChanges<'a> {
         (self.each)(offset, change)
     }
 
+    pub(super) fn last_truncation(&self) -> Option<i64> {
+        self.last_truncation
+    }
+
     /// Fails if the changes do not show which rows are current.
     pub fn finish(self, added: &AddedColumns) -> Result<()> {
         if self.last_update_without_old_row > self.last_truncation {

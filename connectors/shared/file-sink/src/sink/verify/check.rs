@@ -1,35 +1,26 @@
 //! The changes that records would add to a table's files, and those that the files hold.
 
 use super::{
-    changes::{Image, RecordedChange, RecordedChanges, StoredChanges},
+    changes::{RecordedChange, RecordedChanges, StoredChanges},
+    files::StoredFiles,
     links::Links,
-    rows::{Fields, RowFormat},
+    rows::{Fields, Picker, RowFormat},
+    scan::Scan,
 };
 use crate::{
     native::Rewriter,
-    sink::{Content, Existing, Field, Link, WrittenFiles, settings},
+    partition::Partitioner,
+    sink::{Content, Field, WrittenFiles, settings},
 };
 use levada_connector_api::{
     Config, ConnectorError, Preset, Result, SinkRecord, TopicPartition,
-    verify::{Cell, Column, Effect, FileCoverage, Kind, Layout, LoggedChange, Row, TargetCheck},
+    verify::{Effect, FileCoverage, Layout, LoggedChange, Row, TargetCheck},
 };
 use levada_formats::{DecimalFormat, FormatError, write_json};
-use std::{fs::File, ops::RangeInclusive};
+use std::{mem, sync::Arc};
 
-/// The complete files of a directory or a bucket.
-pub trait StoredFiles: Send {
-    /// Opens each wanted file whose name begins with `prefix`, one at a time and in any order. Ends with the first error
-    /// of `each`. The error is retriable if a file disappears meanwhile.
-    fn read(
-        &self,
-        prefix: &str,
-        is_wanted: &dyn Fn(&str) -> bool,
-        each: &mut dyn FnMut(&str, File) -> Result<()>,
-    ) -> Result<()>;
-
-    /// What is stored with a file; `None` if it does not exist.
-    fn attributes(&self, name: &str) -> Result<Option<Existing>>;
-}
+/// A longer listing is read in parts of this many files (invariant 9).
+const MAX_LISTED: usize = 200_000;
 
 /// Creates the check of a sink's files, or says which key prevents one.
 pub fn verifier(
@@ -44,6 +35,7 @@ pub fn verifier(
         format,
         rewriter,
         changes: RecordedChanges::new(config),
+        picker: None,
         coverage: FileCoverage::default(),
     }))
 }
@@ -83,6 +75,8 @@ struct Verifier {
     format: RowFormat,
     rewriter: Rewriter,
     changes: RecordedChanges,
+    /// For the layout of the last record.
+    picker: Option<(Arc<Layout>, Picker)>,
     /// That of the last scan.
     coverage: FileCoverage,
 }
@@ -91,7 +85,7 @@ impl Verifier {
     fn effect(&mut self, record: &SinkRecord) -> Effect {
         match self.changes.of(&record.topic, record) {
             RecordedChange::Table(effect) => effect,
-            RecordedChange::Row { layout, effect } => match self.row(record, &layout.columns) {
+            RecordedChange::Row { layout, effect } => match self.row(record, &layout) {
                 Ok(row) => effect(layout, row),
                 Err(error) => Effect::Rejected(Some(layout), error.to_string()),
             },
@@ -99,70 +93,20 @@ impl Verifier {
     }
 
     /// The values that a file would have for a record.
-    fn row(&mut self, record: &SinkRecord, columns: &[Column]) -> Result<Row, FormatError> {
-        let mut row = Row::with_capacity(columns.len(), 16 * columns.len());
+    fn row(&mut self, record: &SinkRecord, layout: &Arc<Layout>) -> Result<Row, FormatError> {
+        self.picker.take_if(|(planned, _)| !Arc::ptr_eq(planned, layout));
+        let (_, picker) = self.picker.get_or_insert_with(|| (Arc::clone(layout), Picker::new(&layout.columns)));
+
+        let mut row = Row::with_capacity(layout.columns.len(), 32 * layout.columns.len());
         if self.format == RowFormat::JsonLines {
             let SinkRecord { value_schema: schema, value, .. } = self.rewriter.rewrite(record)?;
             let mut line = Vec::new();
             write_json(schema.as_deref(), &value, DecimalFormat::Numeric, &mut line)?;
-            Fields::parse(&line)?.pick(columns, &mut row);
+            picker.pick(&Fields::parse(&line)?, &mut row);
         } else {
-            Fields::of(&record.value)?.pick(columns, &mut row);
+            picker.pick(&Fields::of(&record.value)?, &mut row);
         }
         Ok(row)
-    }
-
-    /// Passes the changes of one file. Returns its link, and the range of their positions.
-    fn read_file(
-        &self,
-        name: &str,
-        file: File,
-        layout: &Layout,
-        changes: &mut StoredChanges<'_>,
-    ) -> Result<(Option<Link>, Option<RangeInclusive<i64>>)> {
-        let unreadable = |error: FormatError| {
-            let message = format!("file {name} can't be read: {error}");
-            // By a data error, the worker knows that the table is unreadable.
-            if matches!(error, FormatError::File(_)) {
-                ConnectorError::data(message)
-            } else {
-                ConnectorError::fatal(message)
-            }
-        };
-
-        let added = &self.changes.added;
-        let head_columns = [Column::new(&added.operation, Kind::Text), Column::new(&added.offset, Kind::Number)];
-        let (mut reader, mut link) = self.format.reader(file).map_err(unreadable)?;
-        if self.format != RowFormat::Parquet {
-            link = self.files.attributes(name)?.and_then(|file| file.range?.link);
-        }
-
-        let mut head = Row::default();
-        let mut first = i64::MAX;
-        let mut last = i64::MIN;
-        while let Some((_, value)) = reader.next().map_err(unreadable)? {
-            let fields = Fields::of(&value).map_err(unreadable)?;
-            fields.pick(&head_columns, &mut head);
-            let offset = head.text(1).and_then(|text| text.parse::<i64>().ok());
-            let (Cell::Text(operation), Some(offset)) = (head.get(0), offset) else {
-                let reason = format!("a row lacks {} or {}", added.operation, added.offset);
-                return Err(unreadable(FormatError::record(reason)));
-            };
-
-            first = first.min(offset);
-            last = last.max(offset);
-            changes.push(offset, operation, |image, row| {
-                match image {
-                    Image::Own => fields.pick(&layout.columns, row),
-                    Image::Old => {
-                        let Some(old) = fields.nested(&added.old_row) else { return false };
-                        old.pick(&layout.columns, row);
-                    }
-                }
-                true
-            })?;
-        }
-        Ok((link, (first <= last).then_some(first..=last)))
     }
 }
 
@@ -204,18 +148,27 @@ impl TargetCheck for Verifier {
             settings::Layout::Template { .. } => names.holds(name),
         };
 
-        let mut changes = StoredChanges::new(layout, each);
-        let mut links = Links::default();
-        let pattern = WrittenFiles::new(&self.naming);
-        self.files.read(&prefix, &is_wanted, &mut |name, file| {
-            let (link, rows) = self.read_file(name, file, layout, &mut changes)?;
-            let named = pattern.as_ref().and_then(|pattern| pattern.parse(name));
-            links.add(named.map(|(_, start)| start), link, rows);
-            Ok(())
-        })?;
+        let mut scan = Scan {
+            files: &*self.files,
+            format: self.format,
+            added: &self.changes.added,
+            columns: &layout.columns,
+            names: WrittenFiles::new(&self.naming),
+            is_sequential: matches!(self.naming, settings::Layout::Directories { partitioner: Partitioner::Flat, .. }),
+            changes: StoredChanges::new(layout, each),
+            links: Links::default(),
+        };
 
-        self.coverage = links.coverage();
-        self.coverage.fails_view = self.format == RowFormat::Parquet;
-        changes.finish(&self.changes.added)
+        let mut listed = Vec::new();
+        self.files.each_file(&prefix, &mut |file| {
+            if is_wanted(&file.name) {
+                listed.push(file);
+            }
+            if listed.len() < MAX_LISTED { Ok(()) } else { scan.read(mem::take(&mut listed)) }
+        })?;
+        scan.read(listed)?;
+
+        self.coverage = scan.finish()?;
+        Ok(())
     }
 }

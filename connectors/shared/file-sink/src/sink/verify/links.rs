@@ -38,7 +38,7 @@ impl Links {
         self.linked.extend(link);
     }
 
-    pub(super) fn coverage(mut self) -> FileCoverage {
+    pub(super) fn coverage(&mut self) -> FileCoverage {
         let mut coverage = FileCoverage::default();
         if self.files > MAX_FILES {
             return coverage;

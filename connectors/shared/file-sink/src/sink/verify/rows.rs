@@ -1,15 +1,15 @@
 //! Reads the rows of a file, and picks columns from them by name.
 
-use super::cells;
+use super::cells::{self, Form};
 use crate::sink::Link;
 use levada_connector_api::{
-    Bytes, Struct, Value,
+    Bytes, Schema, Struct, Value,
     inventory::LINK_KEY,
     verify::{Cell, Column, Row},
 };
 use levada_formats::{Format, FormatError, ParquetReader, ReadFormat, ReadLimits, RecordReader, Result, Unsigned64};
 use serde_json::value::RawValue;
-use std::{collections::BTreeMap, fs::File, io::BufReader};
+use std::{collections::BTreeMap, fs::File, io::BufReader, sync::Arc};
 
 /// Admits the largest record of the preset's topics.
 const LIMITS: ReadLimits = ReadLimits::new(128 << 20);
@@ -89,34 +89,54 @@ impl<'a> Fields<'a> {
             Self::Json(ref members) => Self::parse(members.get(name).copied()?.get().as_bytes()).ok(),
         }
     }
+}
 
-    /// Replaces the cells of `row` by the values of these columns. A missing one is null, as in a query.
-    pub(super) fn pick(&self, columns: &[Column], row: &mut Row) {
+/// Picks the same columns from many rows.
+pub(super) struct Picker {
+    columns: Vec<Column>,
+    /// The schema of the last typed row.
+    schema: Option<Arc<Schema>>,
+    /// The index and the form of each column's field in that schema.
+    plan: Vec<Option<(usize, Form)>>,
+    scratch: String,
+}
+
+impl Picker {
+    pub(super) fn new(columns: &[Column]) -> Self {
+        Self { columns: columns.to_vec(), schema: None, plan: Vec::new(), scratch: String::new() }
+    }
+
+    /// Replaces the cells of `row` by the values of its columns. A missing one is null, as in a query.
+    pub(super) fn pick(&mut self, from: &Fields<'_>, row: &mut Row) {
         row.clear();
-        match self {
-            Self::Typed(fields) => pick_typed(fields, columns, row),
-            Self::Json(members) => {
-                for column in columns {
+        match from {
+            Fields::Typed(fields) => self.pick_typed(fields, row),
+            Fields::Json(members) => {
+                for column in &self.columns {
                     cells::push_json(&column.kind, members.get(&column.name).map_or("null", |raw| raw.get()), row);
                 }
             }
         }
     }
-}
 
-fn pick_typed(from: &Struct, columns: &[Column], row: &mut Row) {
-    let fields = &from.schema.fields;
+    fn pick_typed(&mut self, from: &Struct, row: &mut Row) {
+        if !self.schema.as_ref().is_some_and(|planned| Arc::ptr_eq(planned, &from.schema)) {
+            let plan = |column: &Column| {
+                let (index, field) = from.schema.field(&column.name)?;
+                Some((index, Form::of(&column.kind, Some(&field.schema))))
+            };
+            self.plan = self.columns.iter().map(plan).collect();
+            self.schema = Some(Arc::clone(&from.schema));
+        }
 
-    // Most columns follow the one before them, so a wide row needs no search for each.
-    let mut next = 0;
-    for column in columns {
-        let found = (next..fields.len()).chain(0..next).find(|index| fields[*index].name == column.name);
-        match found.and_then(|index| Some((index, from.values.get(index)?))) {
-            Some((index, value)) => {
-                cells::push(&column.kind, Some(&fields[index].schema), value, row);
-                next = index + 1;
+        for (column, planned) in self.columns.iter().zip(&self.plan) {
+            if let Some((index, form)) = *planned
+                && let Some(value) = from.values.get(index)
+            {
+                form.push(&column.kind, Some(&from.schema.fields[index].schema), value, &mut self.scratch, row);
+            } else {
+                row.push(Cell::Null);
             }
-            None => row.push(Cell::Null),
         }
     }
 }
