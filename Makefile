@@ -180,7 +180,7 @@ bench: PROFILE ?= release
 bench: ## speed and memory, side by side with Apache Kafka and Connect; PROFILE=dist as packaged, profiling or tuning
 	@scripts/setup-test-tools.sh bench
 	@scripts/java-host.sh
-	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench -p levada-records-bench -p levada-connector-file-plugin -p levada-connector-postgres-plugin
+	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench -p levada-records-bench $(PLUGINS:%=-p levada-connector-%-plugin)
 	@LEVADA_BIN=$${LEVADA_BIN:-$(CURDIR)/target/$(PROFILE)/levada} target/test-venv/bin/python bench/run.py $(ARGS)
 
 package: ## a Debian package, a tar archive and their checksums in target/package, with LTO and OpenSSL compiled in

@@ -4,7 +4,7 @@ The references are a direct copy without a log, the same by dlt with connectorx,
 The clock runs from the first POST until the target has every row. CPU is that of the node and its plugin processes, the two JVMs or the
 copying process; the database's is not included.
 
-`--jobs` selects rows. With LEVADA_EARLIER_BIN, that binary runs the jobs too, in turns with the current one."""
+`--jobs` selects rows. With LEVADA_EARLIER_BIN, that binary and the libraries beside it run the jobs too, in turns with the current one."""
 import argparse
 import dataclasses
 import functools
@@ -22,6 +22,7 @@ import pyarrow.parquet
 
 import lake_costs
 import postgres_bench
+import threads
 from measure import (
     PEER,
     ROOT,
@@ -64,11 +65,16 @@ EACH_SECOND = UNWRAP | {"flush.size": "1000000", "rotate.schedule.interval.ms": 
 # With these, a sink gets the rows of all tables in turns, as it does from a busy database.
 SMALL_BATCHES = {"producer.override.batch.size": "65536"}
 SMALL_FETCHES = {"consumer.override.max.partition.fetch.bytes": "32768"}
-# The preset closes its files at each multiple of this time, and at 1,000,000 rows.
-FILE_SECONDS = 30
+# The preset closes a file at this many rows.
+FILE_ROWS = 1_000_000
+# Longer than the preset's commit interval, so that the next change is committed at once.
+QUIET_SECONDS = 0.2
+SIXTEEN_WORKERS = ("node.pool.threads=16",)
 DIRECT = "ADBC and pyarrow, no log"
 EARLIER = "earlier binary"
 CURRENT = "Levada"
+LIBRARIES = ", from libraries"
+WORKERS = ", 16 workers"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -88,6 +94,9 @@ class Job:
     # The source fills the topics before the measurement, so that its gain cannot hide a loss of the sink.
     is_sink_alone: bool = False
     has_dlt: bool = False
+    # Whether the job also runs from the libraries, and with sixteen workers.
+    has_variants: bool = False
+    settings: tuple[str, ...] = ()
 
     def shape(self, rows: int) -> Shape:
         """A wider table has fewer rows, so that it has about as many values. Each file is full."""
@@ -99,29 +108,24 @@ class Job:
         sink = {"topics": ",".join(topics(shape))} | target.sink(shape)
         return source | self.both | self.source, sink | self.both | self.sink
 
-    def wait_for_start(self) -> None:
-        """Returns when the measurement may begin."""
+    def libraries(self) -> list[pathlib.Path]:
+        return list(self.binary.parent.glob("liblevada_connector_*.so"))
 
 
 class ReadmeJob(Job):
-    """The README's two configurations, with only the database's address replaced.
-
-    Unless the rows are a multiple of 1,000,000, the last file waits for the preset's timer, and so lowers the rate."""
+    """The README's two configurations, with another address of the database, and without a wait for the last file's timer."""
 
     def configs(self, server: Any, shape: Shape, target: Target) -> tuple[dict[str, str], dict[str, str]]:
         bodies = re.findall(r"--json '(.*?)'", (ROOT / "README.md").read_text(), re.DOTALL)
         source, sink = (json.loads(body)["config"] for body in bodies[:2])
 
         address = {key: value for key, value in new_source(server).items() if key in ("database.port", "database.dbname")}
-        return source | address, sink
-
-    def wait_for_start(self) -> None:
-        """A file that the timer closes during the read would leave the last one incomplete, until the timer's next tick."""
-        time.sleep(FILE_SECONDS - time.time() % FILE_SECONDS)
+        file_rows = shape.rows if shape.rows % FILE_ROWS else FILE_ROWS
+        return source | address, sink | {"flush.size": str(file_rows), "rotate.schedule.interval.ms": "-1"}
 
 
 JOBS = {
-    "readme": ReadmeJob("the README's pipeline", target=ReadmeFiles, has_dlt=True),
+    "readme": ReadmeJob("the README's pipeline", target=ReadmeFiles, has_dlt=True, has_variants=True),
     "changes": Job("preset=changes", CHANGES, has_dlt=True),
     "history": Job("Iceberg history", CHANGES, target=IcebergTables),
     "process": Job("preset=changes, in plugin processes", CHANGES | {"plugin.placement": "process"}),
@@ -139,7 +143,7 @@ JOBS = {
     "wide": Job("preset=changes, 40 columns", CHANGES, columns=40, has_dlt=True),
     "busy-tables": Job("sink of 40 busy tables", CHANGES, SMALL_BATCHES, SMALL_FETCHES, tables=40, is_sink_alone=True),
 }
-PARTS = [*JOBS, "debezium", "latency", "lake"]
+PARTS = [*JOBS, "debezium", "latency", "lone-change", "lake"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -152,6 +156,9 @@ class Result:
     written_bytes_per_row: float = 0
     kept_bytes_per_row: float = 0
     row_groups_per_file: float = 0
+    # All CPU time over that of the busiest thread, and the shares of the busiest threads.
+    usable_cores: float = 0
+    busiest_threads: str = ""
 
 
 def fill(server: Any, shape: Shape) -> None:
@@ -213,12 +220,12 @@ def written_bytes(pid: int) -> int:
 
 def start_node(job: Job) -> Any:
     if job.placement is None:
-        return daemon(NODE, binary=job.binary)
+        return daemon(NODE, *job.settings, binary=job.binary)
 
     libraries = fresh("pipeline-libraries")
-    for name in ("file", "postgres"):
-        shutil.copy(job.binary.with_name(f"liblevada_connector_{name}.so"), libraries)
-    settings = ["connector.builtin.enable=false", f"plugin.placement={job.placement}"]
+    for library in job.libraries():
+        shutil.copy(library, libraries)
+    settings = [*job.settings, "connector.builtin.enable=false", f"plugin.placement={job.placement}"]
     return daemon(NODE, *settings, binary=job.binary, plugin_path=libraries)
 
 
@@ -236,18 +243,21 @@ def running(server: Any, job: Job, shape: Shape) -> Iterator[tuple[Result, Targe
         if job.is_sink_alone:
             postgres_bench.expect(worker.create("source", connectors.pop("source")), 201)
             wait_for_topics(node, shape)
-        job.wait_for_start()
 
         cpu_before, _ = family_usage(node.pid)
         written_before = written_bytes(node.pid)
-        start = time.monotonic()
-        for name, config in connectors.items():
-            postgres_bench.expect(worker.create(name, config), 201)
-        wait(target, rows, worker)
-        seconds = time.monotonic() - start
+        with threads.sampled(node) as times:
+            start = time.monotonic()
+            for name, config in connectors.items():
+                postgres_bench.expect(worker.create(name, config), 201)
+            wait(target, rows, worker)
+            seconds = time.monotonic() - start
         cpu, memory = family_usage(node.pid)
 
         result = Result(rows / seconds, (cpu - cpu_before) / rows * 1e6, log_bytes(node.data_dir / "log") / rows, memory)
+        if shares := [(used / (cpu - cpu_before), name) for used, name in times.busiest(5) if used]:
+            names = ",".join(f"{name}:{share:.0%}" for share, name in shares)
+            result = dataclasses.replace(result, usable_cores=1 / shares[0][0], busiest_threads=names)
         if job.is_sink_alone:
             written = written_bytes(node.pid) - written_before
             result = dataclasses.replace(result, written_bytes_per_row=written / rows, kept_bytes_per_row=target.file_bytes() / rows,
@@ -269,12 +279,19 @@ def check_copy(files: list[pathlib.Path], rows: int, codec: str) -> None:
     assert {footer.row_group(0).column(0).compression.lower() for footer in footers} == {codec}
 
 
-def direct_copy(server: Any, rows: int, codec: str) -> Result:
+@contextmanager
+def session(server: Any) -> Iterator[Any]:
     from adbc_driver_postgresql import dbapi
 
+    url = f"postgresql://postgres@127.0.0.1:{server.port}/postgres"
+    with dbapi.connect(url, autocommit=True) as connection, connection.cursor() as cursor:
+        yield cursor
+
+
+def direct_copy(server: Any, rows: int, codec: str) -> Result:
     file = fresh("pipeline-target") / "t0.parquet"
-    before, start = time.process_time(), time.monotonic()
-    with dbapi.connect(f"postgresql://postgres@127.0.0.1:{server.port}/postgres") as connection, connection.cursor() as cursor:
+    with session(server) as cursor:
+        before, start = time.process_time(), time.monotonic()
         cursor.execute("SELECT * FROM shop.t0")
         batches = cursor.fetch_record_batch()
         with pyarrow.parquet.ParquetWriter(file, batches.schema, compression=codec) as writer:
@@ -334,20 +351,61 @@ def latency(server: Any) -> None:
     figure("pipeline", what="commit to file", samples=len(waits), p50_ms=median(waits), max_ms=max(waits))
 
 
+def lone_change(server: Any) -> None:
+    """The time from a commit in a quiet database until its row is in a file of its own."""
+    shape = Shape(FILES)
+    for who, job in variants(Job("a lone change", CHANGES, sink={"flush.size": "1"}, has_variants=True)).items():
+        fill(server, shape)
+        waits = []
+        with running(server, job, shape) as (_, target, worker), session(server) as cursor:
+            target.poll_seconds = 0.001
+            for number in range(1, LATENCY_SAMPLES + 1):
+                time.sleep(QUIET_SECONDS)
+                start = time.monotonic()
+                cursor.execute(f"INSERT INTO shop.t0 (id) VALUES ({-number})")
+                wait(target, shape.rows + number, worker)
+                waits.append((time.monotonic() - start) * 1000)
+        figure("pipeline", job=job.name, who=who, samples=len(waits), p50_ms=median(waits), max_ms=max(waits))
+
+
 def compare(job: str, rows: int, sides: dict[str, Callable[[], Result]], runs: int) -> None:
     """Prints the medians of each side. The sides take turns, so that a slow phase of the machine affects all of them."""
     rounds = [{who: run() for who, run in sides.items()} for _ in range(runs)]
 
     for who in sides:
-        medians = {field.name: median([getattr(results[who], field.name) for results in rounds]) for field in dataclasses.fields(Result)}
+        numbers = [field.name for field in dataclasses.fields(Result) if field.type is float]
+        medians = {name: median([getattr(results[who], name) for results in rounds]) for name in numbers}
         cpu = [round(results[who].cpu_s_per_million, 2) for results in rounds]
-        ratios = {name: median([results[who].cpu_s_per_million / results[other].cpu_s_per_million for results in rounds])
-                  for name, other in (("times_direct_cpu", DIRECT), ("times_earlier_cpu", EARLIER)) if other in sides}
-        if who != CURRENT:
-            ratios.pop("times_earlier_cpu", None)
 
+        references = {"times_direct_cpu": DIRECT}
+        if who.startswith(CURRENT):
+            references["times_earlier_cpu"] = who.replace(CURRENT, EARLIER).removesuffix(WORKERS)
+        if who.endswith(WORKERS):
+            references["times_default_cpu"] = CURRENT
+        ratios = {name: median([results[who].cpu_s_per_million / results[other].cpu_s_per_million for results in rounds])
+                  for name, other in references.items() if other in sides}
+
+        cores = medians.pop("usable_cores")
+        spread = {"usable_cores": round(cores, 1), "busiest_threads": rounds[-1][who].busiest_threads} if cores else {}
         figure("pipeline", job=job, who=who, rows=rows, cpu_s_per_million=medians.pop("cpu_s_per_million"), **ratios,
-               **{name: round(value) for name, value in medians.items() if value}, cpu_of_runs=cpu)
+               **{name: round(value) for name, value in medians.items() if value}, **spread, cpu_of_runs=cpu)
+
+
+def variants(job: Job) -> dict[str, Job]:
+    """The ways in which Levada runs a job, each after the earlier release's."""
+    earlier = earlier_binary()
+    binaries = ({EARLIER: earlier} if earlier else {}) | {CURRENT: job.binary}
+
+    jobs = {who: dataclasses.replace(job, binary=binary) for who, binary in binaries.items()}
+    if job.has_variants:
+        jobs[CURRENT + WORKERS] = dataclasses.replace(job, settings=SIXTEEN_WORKERS)
+        jobs |= {who + LIBRARIES: dataclasses.replace(jobs[who], placement="process") for who in binaries}
+
+    for who, variant in list(jobs.items()):
+        if variant.placement and not variant.libraries():
+            print(f"skipped {who}: there is no liblevada_connector_*.so beside {variant.binary}", flush=True)
+            del jobs[who]
+    return jobs
 
 
 def sides_of(server: Any, job: Job, shape: Shape, with_peers: bool) -> dict[str, Callable[[], Result]]:
@@ -357,13 +415,7 @@ def sides_of(server: Any, job: Job, shape: Shape, with_peers: bool) -> dict[str,
     if job.has_dlt and with_peers:
         sides["dlt with connectorx, no log"] = functools.partial(dlt_copy, server, shape.rows, job.target.codec)
 
-    # The last release has neither the libraries nor all keys of the README.
-    earlier = earlier_binary()
-    if earlier and job.placement is None and not isinstance(job, ReadmeJob):
-        sides[EARLIER] = functools.partial(on_levada, server, dataclasses.replace(job, binary=earlier), shape)
-
-    sides[CURRENT] = functools.partial(on_levada, server, job, shape)
-    return sides
+    return sides | {who: functools.partial(on_levada, server, variant, shape) for who, variant in variants(job).items()}
 
 
 def lake(server: Any, tables: int, commits: int) -> None:
@@ -402,5 +454,7 @@ def main(options: argparse.Namespace) -> None:
             compare("only into a topic", options.rows, sides, runs=1)
         if "latency" in options.jobs:
             latency(server)
+        if "lone-change" in options.jobs:
+            lone_change(server)
         if "lake" in options.jobs and options.history_commits:
             lake(server, options.lake_tables, options.history_commits)

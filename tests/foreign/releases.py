@@ -1,8 +1,10 @@
 """Binaries of earlier releases, built from the repository's history."""
+import contextlib
 import fcntl
 import pathlib
 import shutil
 import subprocess
+from collections.abc import Iterator
 
 import levada
 
@@ -15,19 +17,42 @@ def binary(commit: str, *, optimized: bool = False, feature: str = "") -> pathli
     Any other has the file connectors, and those of the Cargo `feature`.
     """
     path = DIRECTORY / f"levada-{commit}{'-optimized' if optimized else ''}{feature and '-'}{feature}"
-    DIRECTORY.mkdir(parents=True, exist_ok=True)
 
-    # All releases share one build directory, so parallel tests take turns.
-    with (DIRECTORY / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-
+    with _turn():
         if not path.exists():
-            _build(commit, optimized, feature).rename(path)
+            # Most upgrade tests need only the broker, the worker and the file connectors.
+            selection = ["-p", "levada", "--bin", "levada", "--release" if optimized else "--no-default-features", f"--features={feature}"]
+            (_build(commit, selection) / ("release/levada" if optimized else "debug/levada")).rename(path)
 
     return path
 
 
-def _build(commit: str, optimized: bool, feature: str) -> pathlib.Path:
+def libraries(commit: str) -> pathlib.Path:
+    """A directory with the release's file and PostgreSQL libraries, which are built unless they are already there."""
+    path = DIRECTORY / f"libraries-{commit}"
+    files = {name: f"liblevada_connector_{name}.so" for name in ("file", "postgres")}
+
+    with _turn():
+        if not all((path / file).exists() for file in files.values()):
+            target = _build(commit, [f"--package=levada-connector-{name}-plugin" for name in files])
+            path.mkdir(exist_ok=True)
+            for file in files.values():
+                (target / "debug" / file).rename(path / file)
+
+    return path
+
+
+@contextlib.contextmanager
+def _turn() -> Iterator[None]:
+    """All releases share one build directory, so parallel tests take turns."""
+    DIRECTORY.mkdir(parents=True, exist_ok=True)
+    with (DIRECTORY / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def _build(commit: str, selection: list[str]) -> pathlib.Path:
+    """Returns Cargo's target directory."""
     source = DIRECTORY / "source"
     shutil.rmtree(source, ignore_errors=True)
     source.mkdir()
@@ -36,10 +61,8 @@ def _build(commit: str, optimized: bool, feature: str) -> pathlib.Path:
     archive = subprocess.run(["git", "archive", commit], cwd=levada.ROOT, capture_output=True, check=True)
     subprocess.run(["tar", "-xm"], input=archive.stdout, cwd=source, check=True)
 
-    # Most upgrade tests need only the broker, the worker and the file connectors.
     target = DIRECTORY / "target"
-    selection = ["-p", "levada", "--bin", "levada", "--release" if optimized else "--no-default-features", f"--features={feature}"]
     settings = ["--config", "profile.dev.debug=false", "--config", "build.incremental=false"]
     subprocess.run(["cargo", "build", "--locked", *selection, *settings, "--target-dir", target], cwd=source, check=True)
 
-    return target / ("release/levada" if optimized else "debug/levada")
+    return target
