@@ -867,6 +867,14 @@ paths:
                   cause_kinds: {$ref: "#/components/schemas/CauseKinds"}
                   findings: {type: array, items: {type: string}, description: Warnings that do not affect the health}
                   problems: {$ref: "#/components/schemas/Problems"}
+                  explanations: {$ref: "#/components/schemas/Explanations"}
+                  circumstances:
+                    type: object
+                    description: What the explanations depend on besides the reports
+                    properties:
+                      sources: {type: array, items: {type: string}, description: The CDC sources whose topics a sink reads}
+                      is_restarted: {type: boolean, description: Whether the worker restarts by itself what has failed}
+                      rejected_key: {type: [string, "null"], description: The key whose password a server has rejected}
                   dismissed: {type: array, items: {type: string}, description: The ids of the dismissed problems}
                   lag: {type: [integer, "null"], description: "Records that a sink's group has not committed, also while no task runs"}
                   unsent_dead_letters: {type: [integer, "null"], description: Records in its dead letter queue that have not been resent}
@@ -3064,6 +3072,41 @@ components:
       properties:
         name: {type: string, description: "For example `converter_mismatch`; plugins add their own"}
         impact: {enum: [none, missing_data, wrong_data, exposed_data, database_harm, unknown]}
+    Explanations:
+      type: array
+      description: The reports grouped by their origin, the most urgent first. Each report is in one group
+      items:
+        type: object
+        required: [level, connectors, summary, details, consequence, action, alternatives, reports]
+        properties:
+          level: {enum: [cause, risk, note]}
+          connectors: {type: array, items: {type: string}, description: The first one knows the cause}
+          summary: {type: string, description: What has happened}
+          details: {type: array, items: {type: string}, description: The same for further tables and tasks}
+          consequence: {type: string, description: What it means for the data}
+          action: {$ref: "#/components/schemas/Steps"}
+          alternatives: {type: array, items: {$ref: "#/components/schemas/Steps"}}
+          reports:
+            type: array
+            items: {type: object, properties: {connector: {type: string}, id: {type: string}, message: {type: string}}}
+    Steps:
+      type: array
+      items:
+        type: object
+        required: [instruction]
+        properties:
+          instruction: {type: string}
+          command: {type: [string, "null"], description: Quoted for a shell. VALUE stands for a value that only the user knows}
+          sql: {type: [string, "null"]}
+          caution: {type: [string, "null"]}
+          operation:
+            type: [object, "null"]
+            description: What the command does. Has one of its members, and later releases may add others
+            properties:
+              fix: {type: object, description: As in a remedy}
+              restart: {type: string, description: A connector}
+              edit: {type: string, description: A connector}
+              dismiss: {type: object, properties: {connector: {type: string}, id: {type: string}}}
     Problems:
       type: array
       description: The causes and then the findings, as data
@@ -3143,6 +3186,8 @@ components:
         required: [instruction, action]
         properties:
           instruction: {type: string}
+          caution: {type: string, description: A side effect that users must know first}
+          is_next_step: {type: boolean, description: "Present if it continues the previous remedy, and is no alternative to it"}
           action:
             type: object
             description: Has one of its members
@@ -3221,6 +3266,7 @@ components:
         kind: {enum: [mirror, database, import, other]}
         health: {type: string, description: The worst health of its connectors}
         causes: {type: array, items: {type: string}}
+        explanations: {$ref: "#/components/schemas/Explanations"}
         problems: {$ref: "#/components/schemas/Problems"}
         activity: {$ref: "#/components/schemas/Activity"}
         source:
@@ -3344,6 +3390,7 @@ components:
         target: {type: string, description: Without credentials}
         health: {type: string, description: The worse health of the two connectors}
         causes: {type: array, items: {type: string}}
+        explanations: {$ref: "#/components/schemas/Explanations"}
         problems: {$ref: "#/components/schemas/Problems"}
         phase: {type: string, description: What the source is doing, examples: [snapshot, streaming]}
         activity: {$ref: "#/components/schemas/Activity"}

@@ -124,7 +124,7 @@ def test_a_resync_corrects_the_files_after_migrations_without_events(daemons, da
     worker, out = create(daemon, shop=source(database), lake=MANUAL_FILES | {"path": "out"}), daemon.directory / "out/shop.copy.t"
     eventually(lambda: current_rows(out, "id"), [(1,), (2,)], worker)
     database.sql(f"{drop}; ALTER TABLE copy.t ADD n int DEFAULT 7")
-    eventually(lambda: "levada resync shop copy.t" in cli("why").stdout, True, worker)
+    eventually(lambda: "levada resync shop copy.t" in cli("why", "--all").stdout, True, worker)
     resync = cli("resync", "shop", "copy.t")
     assert resync.returncode == 0, resync
     eventually(lambda: current_rows(out, "id, n"), [(1, 7)], worker)

@@ -34,8 +34,8 @@ def test_a_resynchronization_makes_a_history_readable_and_keeps_its_other_files(
     expect_health(history.worker, "lake", "DEGRADED")
     report = wait_for_report(history, "lake", "target_unreadable")
 
-    run_remedy(history.daemon, report, 0)
     run_remedy(history.daemon, report, 1)
+    run_remedy(history.daemon, report, 0)
     expect_health(history.worker, "lake", "HEALTHY")
     history.expect("id, code", [(1, "new"), (2, "20")])
     assert history.query("SELECT code FROM {table} WHERE __op = 'u'") == [("new",)]
@@ -89,7 +89,7 @@ def test_a_difference_that_no_moved_file_explains_is_a_cause(daemons, pg, key):
     verify(pipe.daemon, DIFFERENT)
     assert "target_differs" in health(pipe.worker, "lake")["cause_kinds"]
 
-    run_remedy(pipe.daemon, wait_for_report(pipe, "lake", "target_differs"), 1)
+    run_remedy(pipe.daemon, wait_for_report(pipe, "lake", "target_differs"), 0)
     expect_health(pipe.worker, "lake", "HEALTHY")
     pipe.expect("t", "id, v", [(1, "new")])
 

@@ -186,7 +186,7 @@ def test_another_cluster_continues_a_history_only_after_a_command(daemons: Any, 
 
     other = daemons()
     history.worker = create(other, shop=source(shop, **{"slot.name": "other"}), lake=history.sink)
-    settings = levada.wait_for(lambda: re.findall(r"target\.accept=[\w-]+", cli(other, "why").stdout), 90, other.log_tail)
+    settings = levada.wait_for(lambda: re.findall(r"target\.accept=[\w-]+", cli(other, "why", "--all").stdout), 90, other.log_tail)
     history.expect("id", [(1,), (2,)])
 
     assert cli(other, "connectors", "config", "lake", "--set", settings[0]).returncode == 0

@@ -230,7 +230,7 @@ class Run:
                 query = files["query"].replace(files["folder"], files["topic"])
         for finding in problems(self.rest, self.sink, "query_changed"):
             if finding["diagnostic"]["table"] == f"public.{table}":
-                query = finding["diagnostic"]["remedies"][0]["action"]["sql"]
+                query = finding["diagnostic"]["remedies"][-1]["action"]["sql"]
         return query
 
     def check_rows(self, sql: Any, table: str) -> None:

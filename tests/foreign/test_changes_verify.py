@@ -160,7 +160,7 @@ def warehouse(server, name):
 ])
 def test_each_remedy_corrects_files_beside_a_database_sink(daemons, pg, subcommand, connector):  # noqa: F811
     def printed():
-        return re.findall(f"`levada ({subcommand} [^`]*)`", cli(daemon, "why", connector).stdout)
+        return re.findall(f"`levada ({subcommand} [^`]*)`", cli(daemon, "why", connector, "--all").stdout)
 
     pg.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1), (2, 2)")
     pg.sql("CREATE DATABASE warehouse")
@@ -171,11 +171,11 @@ def test_each_remedy_corrects_files_beside_a_database_sink(daemons, pg, subcomma
     verify(daemon, EQUAL)
 
     pg.sql("ALTER TABLE t ADD vip bool DEFAULT true")
-    eventually(lambda: "empties the copy in sink warehouse" in cli(daemon, "why", connector).stdout, True, worker)
+    eventually(lambda: "empties the copy in sink warehouse" in cli(daemon, "why", connector, "--all").stdout, True, worker)
     rejection = cli(daemon, "resync", "shop", "public.t").stderr
     assert "would empty the copy in sink warehouse" in rejection
     confirmed = re.search("`levada resync .*`", rejection)[0]
-    assert confirmed in cli(daemon, "why", connector).stdout
+    assert confirmed in worker.get(f"/v1/connectors/{connector}/health").text
     command = printed()[0]
     assert confirmed in str(verify(daemon, DIFFERENT)["t"]["causes"])
 

@@ -54,7 +54,7 @@ def test_an_added_default_degrades_the_sink_until_each_occurrence_is_handled(
     pg.sql("ALTER TABLE copy.t ADD b int DEFAULT 6; INSERT INTO copy.t VALUES (3)")
     expect_health(pipe.worker, "lake", "DEGRADED")
 
-    run_remedy(pipe.daemon, problems(pipe.worker, "lake", "table_changed")[0], 1)
+    run_remedy(pipe.daemon, problems(pipe.worker, "lake", "table_changed")[0], -2)
     pipe.expect("t", "a, b", [(5, 6)] * 3)
     expect_health(pipe.worker, "lake", "HEALTHY")
     assert causes() == []

@@ -77,8 +77,9 @@ def test_migrations_are_reported_across_a_crash_until_they_are_resynchronized(pi
     pipe.node.kill9()
     pipe.node.start()
     levada.wait_for(lambda: outdated(pipe) == set(migrations) and health(pipe)["health"] == "DEGRADED", 60, lambda: f"they last: {health(pipe)}")
-    why = pipe.cli("why").stdout
-    assert "column a was renamed to b; the copy in sink sink is out of date. Run `levada resync source public.renamed`" in why
+    why = pipe.cli("why", "--all").stdout
+    assert "column a was renamed to b; the copy in sink sink is out of date" in why
+    assert "`levada resync source public.renamed`" in why
     levada.wait_for(lambda: any("its copy of public.renamed is out of date" in cause for cause in health(pipe, "sink")["causes"]),
                     60, lambda: health(pipe, "sink"))
     levada.wait_for(lambda: health(pipe, "sink")["health"] == "DEGRADED", 60, "the sink reports its copies")
@@ -143,7 +144,7 @@ def test_without_a_keyed_sink_changes_are_findings_and_other_consumers_are_named
     pipe.source("ALTER TABLE renamed RENAME a TO b; DROP TABLE dropped")
     levada.wait_for(lambda: set(reports(pipe)) == {"renamed", "dropped"}, 60, lambda: f"both are reported: {reports(pipe)}")
     assert health(pipe)["health"] == "HEALTHY" and not compared(pipe)
-    assert "`levada resync source public.dropped --dismiss`" in pipe.cli("why").stdout
+    assert "`levada resync source public.dropped --dismiss`" in pipe.cli("why", "--all").stdout
     plan = json.loads(resync(pipe, 0, "--dry-run", "-o", "json"))
     assert (plan["consumer_groups"], [(table["table"], table["other_sinks"]) for table in plan["tables"]]) == (["billing"], [("public.renamed", ["log"])])
     assert "sink log receives them too, and cannot be repaired" in resync(pipe, 0, "public.renamed")

@@ -180,6 +180,7 @@ def test_the_page_leads_from_one_stopped_table_to_its_remedy(server, node, scrat
     page.unroute_all(behavior="wait")
 
     shop.sql("DELETE FROM zones WHERE id <= 10")
+    problems.get_by_text("Other choices").first.click()
     problems.get_by_role("button", name="Resynchronize…").first.click()
     page.get_by_label("Most rows to delete").fill("10")
     expect(page.locator("dialog")).to_contain_text("At most 10 rows will be deleted")

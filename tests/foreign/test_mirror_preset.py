@@ -151,7 +151,7 @@ def test_a_lost_slot_is_repaired_within_the_limit_of_deletes(mirrors, server):
     wait_for_cause(pipe, SOURCE, *expected)
     assert copied(pipe, "many") == 300
     why = pipe.cli("why").stdout
-    assert "Run the `levada resync` commands above" in why, why
+    assert "If the source is the right database" in why, why
     run(pipe, 0, *re.search(r"`levada (resync [^`]+)`", " ".join(why.split()))[1].split())
     assert not pipe.differences()
     pipe.wait_until_settled()

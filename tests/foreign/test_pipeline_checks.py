@@ -105,10 +105,11 @@ def test_a_misspelled_exclusion_degrades_and_only_findings_can_be_dismissed(shop
     assert "only when it is fixed" in shop.shell(f"levada connectors dismiss shop {typo['id']}", code=2)
 
     view = View(browser, shop.daemon.rest_url)
-    findings = view.open("connector/shop").get_by_label("Findings")
-    expect(view.page.get_by_label("Causes").locator("code")).to_have_text(typo["actions"][0])
+    findings = view.open("connector/shop").get_by_label("Problems")
+    expect(findings.locator("pre").first).to_have_text(typo["actions"][0])
     view.check()
     finding = findings.get_by_role("listitem").filter(has_text="arrives as the default")
+    finding.get_by_text("Other choices").click()
     finding.get_by_role("button", name="Dismiss").click()
     expect(finding).to_have_count(0)
 

@@ -190,6 +190,7 @@ class WebUi:
 
     def retry(self, cause):
         expect(self.page.get_by_role("region", name="Problems")).to_contain_text(cause)
+        self.page.get_by_text("Other choices").first.click()
         self.click("Retry now")
 
     def remove_with_unread_records(self):

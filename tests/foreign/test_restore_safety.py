@@ -82,7 +82,7 @@ def test_why_reads_the_log_and_the_files_and_its_remedy_corrects_them(site, data
         cli(restored, "resync", "shop", "--all", "--yes")
 
         # The source did not know this table when that was requested.
-        levada.wait_for(lambda: "resync shop copy.later" in cli(restored, "why", code=None), 120, restored.log_tail)
+        levada.wait_for(lambda: "resync shop copy.later" in cli(restored, "why", "--all", code=None), 120, restored.log_tail)
         cli(restored, "resync", "shop", "copy.later", "--yes")
     check(restored, "later", 2)
     check(restored, "t", 1)

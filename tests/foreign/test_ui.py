@@ -145,7 +145,7 @@ def test_a_failed_connector_is_mended_on_its_page(view, rest, unique, scratch):
     worker.create(name, connect.file_sink(scratch / "none" / "out.txt", topic))
     worker.wait_for_failure(name)
     page = view.open(f"connector/{name}")
-    expect(page.get_by_role("heading", name="Cause", exact=True)).to_be_visible()
+    expect(page.get_by_role("heading", name=re.compile(r"^\d problem"))).to_be_visible()
     view.check()
     page.get_by_role("link", name="Configuration", exact=True).click()
     file = page.get_by_label("file", exact=True)

@@ -139,7 +139,7 @@ def test_the_views_of_files_and_of_a_history_equal_the_database_through_migratio
     assert complete.returncode == 0, complete.stdout + complete.stderr
 
     (remedy,) = (remedy["action"]["sql"] for problem in wait_for_health(worker, "lake", where=kinds)["problems"]
-                 for remedy in problem["diagnostic"]["remedies"])
+                 for remedy in problem["diagnostic"]["remedies"][1:])
     assert "\n" not in remedy
     with duckdb.connect(config={"file_search_path": str(shutil.copytree(daemon.directory / "o'lake [1]", tmp_path / "copy"))}) as sql:
         assert in_order(sql.sql(remedy).to_arrow_table().to_pylist()) == rows_in_database(pg)["orders"]

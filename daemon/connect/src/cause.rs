@@ -64,6 +64,18 @@ impl CauseKind {
     }
 }
 
+/// What a worker knows about a connector beyond its reports, and what their explanation depends on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Circumstances {
+    /// The CDC sources whose topics a sink reads.
+    pub sources: Vec<String>,
+    /// Whether the worker restarts by itself what has failed.
+    pub is_restarted: bool,
+    /// The key whose password a server has rejected.
+    pub rejected_key: Option<String>,
+}
+
 /// What one running task adds to its connector's health.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

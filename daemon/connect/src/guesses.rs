@@ -64,6 +64,8 @@ pub const TLS_ENDINGS: [&str; 10] = [
 /// The keys under which a check reports a server that does not respond. The configuration was accepted earlier, so such an
 /// error more likely means an outage.
 pub const ADDRESS_KEYS: [&str; 2] = ["database.hostname", JDBC_URL];
+/// The keys under which a check reports that the node's cloud identity has given no token, or one that is rejected.
+pub const IDENTITY_KEYS: [&str; 2] = ["database.authentication", "connection.authentication"];
 /// The keys with which a source may give a column another name in its events than in the database.
 pub(crate) const NAMING_KEYS: [&str; 2] = ["field.name.adjustment.mode", "column.propagate.source.type"];
 /// The prefixes of the masks that give different values the same result.

@@ -2,14 +2,17 @@
 //! also shows whether records flow. Pure. It is served under `/v1` and as metrics, and never changes Connect's own
 //! states.
 
-pub use super::cause::{Cause, CauseKind};
+pub use super::cause::{Cause, CauseKind, Circumstances};
 use super::{
     cause::TaskProblems,
     facts::RunState,
     store::{ConnectorStatus, State},
     task::{FailedRecords, FailingCall, Stage, TaskHealth},
 };
-use crate::{catalogue, kinds::SKIPPED_RECORDS};
+use crate::{
+    catalogue,
+    kinds::{RESTARTED, SKIPPED_RECORDS},
+};
 use levada_connector_api::{Diagnostic, Rejection, Severity};
 use levada_env::time::Duration;
 use levada_telemetry::plural::counted;
@@ -72,6 +75,16 @@ impl Health {
     /// Notes that a configured task has not reported a status yet.
     pub(crate) fn report_missing_task(&mut self) {
         if self.state == HealthState::Healthy {
+            self.state = HealthState::Starting;
+        }
+    }
+
+    /// Keeps a connector STARTING until its restarted tasks have shown that they work.
+    pub(crate) fn await_restarted_tasks(&mut self) {
+        if !matches!(self.state, HealthState::Healthy | HealthState::Starting) {
+            // The present state says more than an earlier failure.
+            self.findings.retain(|finding| finding.kind != RESTARTED);
+        } else if self.findings.iter().any(|finding| finding.kind == RESTARTED) {
             self.state = HealthState::Starting;
         }
     }

@@ -89,6 +89,10 @@ levada_connector_api::declare_kinds! {
     /// `message.timestamp.type=LogAppendTime`.
     pub(crate) EXPIRED_RECORDS = "records_older_than_retention", MissingData, WithCondition;
 
+    /// The worker has restarted a failed task, which may fail again. The connector is STARTING until the task has
+    /// delivered a record, or has run for nine seconds. Fix the error in the report if it persists.
+    pub(crate) RESTARTED = "restarted", None, WithCondition, notable;
+
     /// A server or a store has rejected a connector that has a preset and has worked before. The worker
     /// [restarts it](../guides/configuration.md#recover-from-a-rejection) until it is admitted again. If the rejection is not
     /// meant to end, correct the permission that the failure names.

@@ -2,9 +2,11 @@
 
 use crate::{
     error::{Pending, Result, or_absent},
+    explanation::ConnectorReports,
     settings::Patch,
     v1::Problem,
 };
+use levada_connect::health::{CauseKind, Circumstances};
 use levada_connector_api::{Config, Progress, TaskState};
 use levada_reconciler::{ChangedTable, CopyFreshness};
 use levada_verify::Report;
@@ -52,8 +54,17 @@ pub struct Health {
     #[serde(rename = "health")]
     pub(crate) state: String,
     pub(crate) causes: Vec<String>,
+    pub(crate) cause_kinds: Vec<CauseKind>,
+    pub(crate) circumstances: Circumstances,
     /// The causes and then the findings.
     pub(crate) problems: Vec<Problem>,
+}
+
+impl Health {
+    pub(crate) fn reports(&self) -> ConnectorReports<'_> {
+        let Self { name, causes, cause_kinds, problems, circumstances, .. } = self;
+        ConnectorReports { name, causes, cause_kinds, problems, circumstances, check_errors: &[] }
+    }
 }
 
 /// What a task has last reported.

@@ -7,7 +7,6 @@
 //! Each operation takes a [`Context`]. It changes connectors only through [`ConnectorControl`], and topics and consumer
 //! groups only through [`LogAdmin`].
 
-mod causes;
 mod checks;
 mod context;
 mod control;
@@ -15,6 +14,7 @@ mod databases;
 mod edit;
 mod effects;
 mod error;
+mod explanation;
 pub mod leftovers;
 mod log_admin;
 mod members;
@@ -36,6 +36,7 @@ pub use context::{Context, PipelineState};
 pub use control::{Command, ConnectorControl, Health, TaskReport};
 pub use databases::Databases;
 pub use error::{ErrorKind, Pending, PipelineError};
+pub use explanation::{ConnectorReports, explain};
 pub use levada_table_sync::setup::url::InvalidMirror;
 pub use log_admin::{Expiry, LogAdmin};
 pub use members::{Member, Members};

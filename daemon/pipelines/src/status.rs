@@ -1,10 +1,10 @@
 //! Describes a pipeline and its tables, from what its connectors report.
 
 use crate::{
-    causes,
     context::Context,
     control::{Health, TaskReport},
     error::{ErrorKind, PipelineError, Result, or_absent},
+    explanation::explain,
     members::{Member, Members},
     pause, table_summary,
     v1::{Mirror, Pipeline, PipelineConnector, Problem, VerificationSummary},
@@ -80,6 +80,7 @@ pub(crate) async fn of_mirror(cx: &Context, members: &Members) -> Mirror {
         health: pipeline.health,
         causes: pipeline.causes,
         problems: pipeline.problems,
+        explanations: pipeline.explanations,
         phase: if pipeline.activity == Activity::Retired { "cut over".to_owned() } else { phase },
         activity: Some(pipeline.activity),
         lag: cx.monitor.positions(&sink).map(|positions| positions.lag()),
@@ -148,8 +149,12 @@ async fn observe(
     let healths = || [&of_source].into_iter().chain(&of_sinks);
     let rank = |state: &str| HEALTHS.iter().position(|known| *known == state).unwrap_or(0);
     let states = healths().map(|health| health.state.as_str()).chain(reads.failure.is_some().then_some("STALLED"));
-    let mut causes = causes::lines(&of_source, &of_sinks);
-    causes.extend(reads.failure.as_ref().map(ToString::to_string));
+
+    let failures = reads.failure.iter().map(ToString::to_string).collect();
+    let unread = Health { name: source.clone(), causes: failures, ..Health::default() };
+    let explanations = explain(&healths().chain([&unread]).map(Health::reports).collect::<Vec<_>>());
+    let lines = healths().flat_map(|health| health.causes.iter().map(move |cause| format!("{}: {cause}", health.name)));
+    let causes = lines.chain(unread.causes).collect();
 
     let shown =
         |member: &Member| connector(cx, members, member, &copies, healths().find(|health| health.name == member.name));
@@ -163,6 +168,7 @@ async fn observe(
         kind: members.kind,
         health: HEALTHS[states.map(rank).min().unwrap_or(0)].to_owned(),
         causes,
+        explanations,
         problems: healths().flat_map(causes_of).cloned().collect(),
         activity: if is_retired { Activity::Retired } else { activity },
         source: members.source.as_ref().map(shown),

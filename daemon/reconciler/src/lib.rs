@@ -28,6 +28,7 @@ mod consumers;
 mod dropped;
 mod forecast;
 mod freshness;
+mod key_repair;
 mod log_plan;
 mod machine;
 mod new_target;

@@ -38,6 +38,9 @@ pub struct ChangedTable {
     /// Whether a dismissal would leave a sink DEGRADED, so that none is offered.
     #[serde(skip)]
     pub needs_resync: bool,
+    /// Whether a repair by key is known to correct all its copies.
+    #[serde(skip)]
+    pub is_repairable_by_key: bool,
     /// The revision of the last cause, unless an earlier release has recorded all of them.
     #[serde(skip)]
     pub causes_revision: Option<Revision>,
@@ -52,6 +55,19 @@ fn occurrence(texts: &[String], revision: Option<Revision>) -> String {
     match revision {
         Some(revision) => format!("{revision}: {text}"),
         None => text,
+    }
+}
+
+fn repair(sink: &str, table: &str) -> Remedy {
+    Remedy::fix(format!("To correct the rows that differ in sink {sink}, run"), Fix::repair(sink, Some(table)))
+}
+
+fn resync_instruction(max_deletes: Option<u64>) -> String {
+    match max_deletes {
+        Some(rows) => {
+            format!("If the source is the right database, and the copy should lose the {rows} rows that it lacks, run")
+        }
+        None => "To send all its rows again, run".to_owned(),
     }
 }
 
@@ -93,29 +109,35 @@ impl ChangedTable {
         if causes.is_empty() {
             return None;
         }
-        let outdated = outdated_sinks.iter().map(|sink| format!("the copy in sink {sink} is out of date"));
+        let outdated = match &outdated_sinks[..] {
+            [] => None,
+            [sink] => Some(format!("the copy in sink {sink} is out of date")),
+            [first @ .., last] => Some(format!("the copies in sinks {} and {last} are out of date", first.join(", "))),
+        };
         let facts: Vec<_> = causes.iter().cloned().chain(outdated).chain(remarks.iter().cloned()).collect();
         let facts = facts.join("; ");
         let is_cause = !outdated_sinks.is_empty() || self.outdates_application || *needs_confirmation;
         let about = |kind, state: &str| {
-            let text = format!("table {table} {state}: {facts}");
+            let text = format!("table {table}{state}: {facts}");
             let report = if is_cause { Diagnostic::degraded(text) } else { Diagnostic::note(text) };
             report.with_kind(kind).with_table(table).with_occurrence(occurrence(causes, self.causes_revision))
         };
         let resync = |instruction: &str| resync_remedy(instruction, Some(source), table, self.max_deletes);
         Some(if *needs_confirmation {
-            about(DiagnosticKind::TABLE_HELD, "is held")
+            about(DiagnosticKind::TABLE_HELD, " is held")
                 .with_remedy(resync("If its copies should get the source's current rows, run"))
         } else if *is_automatic {
-            about(RESYNCHRONIZING, "is being resynchronized")
+            about(RESYNCHRONIZING, " is being resynchronized")
         } else {
-            let caution = self.max_deletes.map(|rows| {
-                format!(
-                    "If the source is the right database, and the copy should lose the {rows} rows that it lacks, run"
-                )
-            });
-            let mut report = about(Self::TABLE_CHANGED, "changed without row events")
-                .with_remedy(resync(caution.as_deref().unwrap_or("Run")));
+            let mut report = about(Self::TABLE_CHANGED, "");
+            if self.is_repairable_by_key
+                && let Some((first, others)) = outdated_sinks.split_first()
+            {
+                report.remedies.push(repair(first, table));
+                report.remedies.extend(others.iter().map(|sink| repair(sink, table).into_next_step()));
+            }
+
+            report.remedies.push(resync(&resync_instruction(self.max_deletes)));
             report.remedies.extend((!self.needs_resync).then(|| self.dismissal("To accept this instead, run", source)));
             report
         })
@@ -127,29 +149,43 @@ impl ChangedTable {
 pub struct OutdatedCopy {
     table: String,
     max_deletes: Option<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_repairable_by_key: bool,
 }
 
 impl OutdatedCopy {
     /// The copies that the health of each sink names.
     pub fn by_sink(tables: &[ChangedTable]) -> BTreeMap<String, Vec<Self>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
-        for ChangedTable { table, outdated_sinks, max_deletes, .. } in tables {
+        for ChangedTable { table, outdated_sinks, max_deletes, is_repairable_by_key, .. } in tables {
             for sink in outdated_sinks {
                 let copies = all.entry(sink.clone()).or_default();
-                copies.extend(
-                    (copies.len() < NAMED_TABLES).then(|| Self { table: table.clone(), max_deletes: *max_deletes }),
-                );
+                copies.extend((copies.len() < NAMED_TABLES).then(|| Self {
+                    table: table.clone(),
+                    max_deletes: *max_deletes,
+                    is_repairable_by_key: *is_repairable_by_key,
+                }));
             }
         }
         all
     }
 
     /// What its sink's health says.
-    pub fn diagnostic(&self, source: &str) -> Diagnostic {
-        Diagnostic::degraded(format!("its copy of {} is out of date", self.table))
+    pub fn diagnostic(&self, source: &str, sink: &str) -> Diagnostic {
+        let mut report = Diagnostic::degraded(format!("its copy of {} is out of date", self.table))
             .with_kind(ChangedTable::TABLE_CHANGED)
-            .with_table(&self.table)
-            .with_remedy(Remedy::levada("for the cause, run", "why", &[source], &[]))
-            .with_remedy(resync_remedy("To correct it, run", Some(source), &self.table, self.max_deletes))
+            .with_table(&self.table);
+        if self.is_repairable_by_key {
+            report.remedies.push(repair(sink, &self.table));
+        }
+
+        report
+            .with_remedy(resync_remedy(
+                &resync_instruction(self.max_deletes),
+                Some(source),
+                &self.table,
+                self.max_deletes,
+            ))
+            .with_remedy(Remedy::levada("To see the cause, run", "why", &[source], &[]))
     }
 }

@@ -5,6 +5,7 @@ use crate::{
     change_log::{ChangeLog, Loss},
     command::{Command, Publication},
     consumers::Consumers,
+    key_repair,
     pipeline::Sink,
     query::LogQuery,
     report::{ChangedTable, OutdatedCopy},
@@ -12,7 +13,7 @@ use crate::{
     schedule::Step,
     turn::Turn,
 };
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{Diagnostic, Remedy};
 use levada_table_sync::{Review, TableRecord};
 use std::{
     cmp::Reverse,
@@ -65,7 +66,8 @@ impl Survey {
     fn add(&mut self, consumers: &Consumers<'_>, record: &TableRecord) {
         let pipeline = consumers.pipeline;
         let facts = consumers.facts(record);
-        let Assessment { report, steps, log_reports, lost_history, news, settlement } = facts.assess();
+        let Assessment { mut report, steps, log_reports, lost_history, news, settlement } = facts.assess();
+        report.is_repairable_by_key = key_repair::is_sufficient(&facts);
 
         self.tables.extend((!report.is_empty()).then_some(report));
         self.steps.extend(steps);
@@ -76,7 +78,7 @@ impl Survey {
         }
 
         for log in consumers.logs(record) {
-            self.add_query(log, record, record.revision > facts.own.settled);
+            self.add_query(pipeline.name(), log, record, record.revision > facts.own.settled);
         }
 
         if let Some(review) = settlement
@@ -87,11 +89,19 @@ impl Survey {
     }
 
     /// Says which query gives the rows of a table whose definition has changed.
-    fn add_query(&mut self, log: &Sink, record: &TableRecord, is_recent: bool) {
+    fn add_query(&mut self, source: &str, log: &Sink, record: &TableRecord, is_recent: bool) {
         let Some((query, format)) = LogQuery::of(record).zip(log.file_format) else { return };
 
         if query.is_required() {
-            let finding = query.finding(&record.table, &record.topic, format);
+            let mut finding = query.finding(&record.table, &record.topic, format);
+            let views = Remedy::levada(
+                "To get views that return the right rows, run",
+                "pipelines sql",
+                &[source],
+                &["--sink", log.name()],
+            );
+            finding.remedies.insert(0, views);
+
             if !log.dismissals.contains(&finding.id()) {
                 self.log_reports.push((log.name().to_owned(), finding));
             }

@@ -17,6 +17,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 use levada_connect::facts::Configuration;
+use levada_pipelines::{ConnectorReports, explain};
 use levada_telemetry::Logger;
 use serde_json::{Map, Value, json};
 
@@ -111,6 +112,20 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
         verdict: last.verdict.unwrap_or_default(),
         finished_ms: last.finished_ms.unwrap_or_default(),
     });
+
+    let causes = health.cause_messages();
+    let cause_kinds = health.cause_kinds();
+    let problems: Vec<_> = health.diagnostics().map(crate::v1::Problem::from).collect();
+    let circumstances = rest.monitor.circumstances(name, status.as_ref());
+    let explanations = explain(&[ConnectorReports {
+        name,
+        causes: &causes,
+        cause_kinds: &cause_kinds,
+        problems: &problems,
+        circumstances: &circumstances,
+        check_errors: &[],
+    }]);
+
     Ok(Json(ConnectorHealth {
         verification,
         dismissed: view.dismissals(name),
@@ -123,9 +138,11 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
             Configuration::Applied(revision) => Some(revision),
             Configuration::Changing | Configuration::Unknown => None,
         },
-        causes: health.cause_messages(),
-        cause_kinds: health.cause_kinds(),
-        problems: health.diagnostics().map(crate::v1::Problem::from).collect(),
+        causes,
+        cause_kinds,
+        problems,
+        explanations,
+        circumstances,
         findings: health.finding_messages(),
         unsent_dead_letters: rest.unsent.of(name),
         changed_tables: rest.monitor.changed_tables(name).len(),

@@ -34,8 +34,8 @@ pub(super) struct ResyncArgs {
     /// Take all captured tables
     #[arg(long, conflicts_with_all = ["tables", "dismiss", "cancel"])]
     pub all: bool,
-    /// Most rows to delete from a copy [default: 1 %, or all after a truncation, a swap or a detached partition]
-    #[arg(long, value_name = "ROWS")]
+    /// Most rows to delete from a copy, or `all` [default: 1 %, or all after a truncation, a swap or a detached partition]
+    #[arg(long, value_name = "ROWS", value_parser = delete_limit)]
     pub max_deletes: Option<u64>,
     /// Only show the sinks and consumer groups that would receive the rows
     #[arg(long)]
@@ -51,6 +51,10 @@ pub(super) struct ResyncArgs {
     pub cancel: bool,
     #[command(flatten)]
     pub access: Access,
+}
+
+fn delete_limit(text: &str) -> Result<u64, std::num::ParseIntError> {
+    if text == "all" { Ok(u64::MAX) } else { text.parse() }
 }
 
 /// Runs `levada resync`.
@@ -135,6 +139,7 @@ fn effects(plan: &Resync, max_deletes: Option<u64>) -> Vec<String> {
         }
 
         let limit = match max_deletes {
+            Some(u64::MAX) => "any number of them".to_owned(),
             Some(rows) => format!("up to {rows}; if there are more, none is"),
             None if *has_lost_rows => "any number of them".to_owned(),
             None => "up to 1 % of its rows; if there are more, none is".to_owned(),

@@ -28,6 +28,7 @@ mod rejections;
 mod reload;
 mod reports;
 mod restarts;
+mod retried;
 mod slot;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -169,6 +170,7 @@ impl Herder {
             operations: RwLock::default(),
             settled: RwLock::default(),
             polled_sinks: RwLock::default(),
+            retried: retried::RetriedTasks::default(),
             outage: outage::Outage::default(),
             presets: self.options.policy.presets(),
         });

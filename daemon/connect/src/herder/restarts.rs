@@ -11,7 +11,7 @@ use super::{
 use crate::{
     config_provider::ValuesInUse,
     store::{ConnectorStatus, State, StatusKey, TargetState},
-    task::TraceKinds,
+    task::{TaskId, TraceKinds},
     worker::{Holds, RestartPolicy, WorkerOptions},
 };
 use levada_backoff::Backoff;
@@ -203,16 +203,27 @@ impl Restarts {
             }
             Some(number) if slot.tasks.get(&number).is_some_and(|task| task.failed) => {
                 self.view.events.add(name, "restart", Some(number), "automatic restart after a failure");
+                self.remember_failure(name, number);
                 self.mark_task(name, slot, number);
             }
             _ => {}
         }
     }
 
+    /// Keeps a task's trace, which the restart removes from its status.
+    fn remember_failure(&self, name: &str, task: usize) {
+        let mut tasks = self.view.status(name).into_iter().flat_map(|status| status.tasks);
+        let trace = tasks.find(|(number, _)| *number == task).and_then(|(_, status)| status.trace);
+
+        let id = TaskId { connector: name.into(), task };
+        self.view.retried.add(id, trace.unwrap_or_default(), Instant::now());
+    }
+
     /// Clears the failure counts of the connector and its tasks.
     pub(super) fn reset_backoff(&mut self, name: &str) {
         self.failures.retain(|(connector, _), _| connector != name);
         self.rejected.retain(|(connector, _)| connector != name);
+        self.view.retried.forget(name);
     }
 
     /// Schedules a restart if the failure has closely followed a rotation.

@@ -2,7 +2,7 @@
 
 use super::{
     error::HerderError, events::EventLog, model::ConnectorDescription, outage::Outage, plan::TaskSet,
-    workload::Workload,
+    retried::RetriedTasks, workload::Workload,
 };
 use crate::{
     plugin::{Loader, Placement, Plugin, Registry},
@@ -44,6 +44,7 @@ pub struct View {
     pub(crate) settled: RwLock<BTreeMap<String, ConfigMark>>,
     /// Whether each sink has committed a record, as the monitor has last seen it. Restarts after a rejection depend on that.
     pub(crate) polled_sinks: RwLock<BTreeMap<String, bool>>,
+    pub(crate) retried: RetriedTasks,
     pub(crate) outage: Outage,
     pub(crate) presets: Presets,
 }

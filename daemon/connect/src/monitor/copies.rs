@@ -41,7 +41,7 @@ pub(super) fn outdated_copies(view: &View, sink: &str) -> Vec<Cause> {
     let mut reports = Vec::new();
     for (source, by_sink) in view.statuses.notes.outdated.all().iter().filter(|(source, _)| view.contains(source)) {
         let copies = by_sink.get(sink).into_iter().flatten();
-        reports.extend(copies.map(|copy| CauseKind::TableChanged.of(copy.diagnostic(source))));
+        reports.extend(copies.map(|copy| CauseKind::TableChanged.of(copy.diagnostic(source, sink))));
     }
     reports
 }

@@ -5,20 +5,19 @@ use super::{
     copies::{lagging_copies, outdated_copies},
     facts::{self, remote_tasks},
     health_inputs::HealthInputs,
-    remedies,
+    recovery, remedies,
     state::Monitor,
 };
 use crate::{
     facts::{Configuration, ConnectorFacts},
     gaps::Gaps,
-    health::Health,
-    herder::rejections,
-    kinds::{RETRYING_REJECTION, SIGNAL_LOST},
+    health::{Circumstances, Health},
+    kinds::SIGNAL_LOST,
     store::ConnectorStatus,
     task::{TaskHealth, TaskId},
-    worker::{RestartPolicy, RunningTask},
+    worker::RunningTask,
 };
-use levada_connector_api::{Diagnostic, Rejection};
+use levada_connector_api::Diagnostic;
 use std::sync::Arc;
 
 impl Monitor {
@@ -66,7 +65,8 @@ impl Monitor {
             verification: self.last_verification(name),
             disk_finding,
             slot_finding: view.statuses.notes.slots.get(name),
-            rejection_finding: status.and_then(|status| self.rejection_finding(status)),
+            rejection_finding: status.and_then(|status| recovery::rejection_finding(self, status)),
+            restart_findings: own().filter_map(|(id, task)| recovery::restart_finding(view, id, &**task)).collect(),
             changed_tables: self.copies.table_reports(name).into_iter().chain(outdated_copies(view, name)).collect(),
             lagging_copies: lagging_copies(view, name),
             unfollowed_mirror: self.unfollowed_mirror(name),
@@ -85,19 +85,14 @@ impl Monitor {
         self.health(name, self.view().status(name).as_ref(), &self.view().running_tasks_of(name)).1
     }
 
-    /// The finding of a failed connector that the worker will restart because it was rejected.
-    fn rejection_finding(&self, status: &ConnectorStatus) -> Option<Diagnostic> {
-        let RestartPolicy::Retry { max, .. } = self.herder.options.restart else { return None };
-        let is_rejected = rejections(status).any(|rejection| rejection == Rejection::Access);
-        if !is_rejected || !self.view().has_preset(&status.name) || !self.view().has_worked(&status.name) {
-            return None;
+    /// What the explanation of a connector's reports depends on.
+    pub fn circumstances(&self, name: &str, status: Option<&ConnectorStatus>) -> Circumstances {
+        let is_sink = status.is_some_and(|status| status.kind == "sink");
+        Circumstances {
+            sources: if is_sink { remedies::cdc_sources(self, &self.view().topics(name)) } else { Vec::new() },
+            is_restarted: status.is_some_and(|status| recovery::is_restarted(self, status)),
+            rejected_key: status.and_then(|status| recovery::rejected_key(self.view(), status)),
         }
-
-        let text = format!(
-            "the connector has worked before, so the worker restarts it until the rejection ends, with pauses of up to {} s",
-            max.as_secs()
-        );
-        Some(Diagnostic::note(text).with_kind(RETRYING_REJECTION))
     }
 
     /// A source with `preset=mirror` whose tables this sink keeps by key, although it lacks the preset.

@@ -42,6 +42,8 @@ pub(super) struct HealthInputs<'a> {
     pub slot_finding: Option<Diagnostic>,
     /// That it is restarted after a rejection.
     pub rejection_finding: Option<Diagnostic>,
+    /// The last failures of its restarted tasks on this worker.
+    pub restart_findings: Vec<Diagnostic>,
     /// A source's changed tables, or a sink's outdated copies.
     pub changed_tables: Vec<Cause>,
     /// A sink's incomplete and overdue copies, which count only while it should run.
@@ -89,7 +91,9 @@ impl HealthInputs<'_> {
 
         health.findings.extend(self.unfollowed_mirror.as_deref().map(unfollowed_mirror));
         health.add_checks(self.checks.iter());
+        health.findings.extend(self.restart_findings);
         health.dismiss(&self.dismissals);
+        health.await_restarted_tasks();
 
         if let Some(cause) = self.outage {
             health.report_outage(cause);

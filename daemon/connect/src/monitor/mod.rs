@@ -17,6 +17,7 @@ pub(crate) mod pipeline_checks;
 mod poll;
 mod positions;
 mod profiles;
+mod recovery;
 mod remedies;
 mod retention;
 pub(crate) mod reviews;

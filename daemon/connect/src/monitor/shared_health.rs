@@ -1,9 +1,9 @@
 //! Shares the state and the problems of this worker's tasks through the status topic, so that every worker has the same
 //! facts and derives the same health (invariant 11).
 
-use super::{adoption, state::Monitor};
+use super::{adoption, recovery::restart_finding, state::Monitor};
 use crate::{
-    health::task_problems,
+    health::{CauseKind, task_problems},
     store::{StatusKey, TaskNote, TaskRun},
     task::{KnownState, TaskId},
 };
@@ -71,6 +71,9 @@ fn note(monitor: &Monitor, id: &TaskId) -> TaskNote {
     let task = view.tasks.read().get(id).cloned();
 
     let mut problems = task.as_ref().map(|task| task_problems(id.task, &task.health())).unwrap_or_default();
+    let restart = task.as_ref().and_then(|task| restart_finding(view, id, &**task));
+    problems.others.extend(restart.map(|finding| CauseKind::Reported.of(finding)));
+
     // The connector's instance runs with task 0.
     if id.task == 0 {
         problems.others.extend(monitor.copies.table_reports(&id.connector));

@@ -54,11 +54,11 @@ pub(super) fn report(sink: &str, last: &LastVerification, is_change_log: bool, h
     let unreadable: Vec<_> = last.tables.keys().filter(is_unreadable).collect();
     if let Some(mut report) = about("the last verification found a missing or damaged file in", &unreadable) {
         report.message.push_str(", so queries fail; put the file back");
-        if is_change_log {
-            report.remedies =
-                resyncs("To continue without a data file, move it away if it exists, and run", last, &unreadable);
-        }
         report.remedies.push(verify("To name the file, and afterwards to end this report, run"));
+        if is_change_log {
+            let instruction = "To continue without a data file, move it away if it exists, and run";
+            report.remedies.extend(resyncs(instruction, last, &unreadable));
+        }
         health.degrade(CauseKind::TargetDiffers.of(report.with_kind(TARGET_UNREADABLE)));
     }
 
@@ -90,17 +90,16 @@ pub(super) fn report(sink: &str, last: &LastVerification, is_change_log: bool, h
 /// The report of tables that differ, with the remedies that can correct them.
 fn difference(sink: &str, last: &LastVerification, tables: &[&String], is_change_log: bool) -> Option<Diagnostic> {
     let mut report = about("the last verification found that the target differs from its source in", tables)?
-        .with_kind(TARGET_DIFFERS)
-        .with_remedy(Remedy::levada("to list the rows, run", "verify", &[sink], &[]));
+        .with_kind(TARGET_DIFFERS);
 
     let flaw = |name: &String| if is_change_log { last.flaws.get(name).copied() } else { None };
     if tables.iter().any(|name| matches!(flaw(name), None | Some(Flaw::Rows))) {
-        report.remedies.push(Remedy::fix("To correct them, run", Fix::repair(sink, None)));
+        report.remedies.push(Remedy::fix("To correct the rows that differ, run", Fix::repair(sink, None)));
     }
 
     let keyless: Vec<_> = tables.iter().copied().filter(|name| flaw(name) == Some(Flaw::KeylessRows)).collect();
     report.remedies.extend(resyncs("To correct a table without a key, run", last, &keyless));
-    Some(report)
+    Some(report.with_remedy(Remedy::levada("To list the rows, run", "verify", &[sink], &[])))
 }
 
 fn resyncs(instruction: &str, last: &LastVerification, tables: &[&String]) -> Vec<Remedy> {

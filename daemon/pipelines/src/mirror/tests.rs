@@ -2,9 +2,7 @@
 
 use super::definition::differing_keys;
 use crate::{
-    causes,
     checks::target_errors,
-    control::Health,
     error::{ErrorKind, PipelineError},
     mirror_name::MirrorName,
     settings,
@@ -12,7 +10,7 @@ use crate::{
     v1::MirrorSettings,
 };
 use levada_connect::pipeline::Wiring;
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_api::Config;
 use levada_table_sync::setup::survey::{SourceSurvey, SourceTable, TargetSurvey, TargetTable};
 use serde_json::json;
 
@@ -76,23 +74,4 @@ fn only_a_missing_connector_is_a_reason_to_remove_a_mirror() {
     for kind in [ErrorKind::Conflict, ErrorKind::Failed] {
         assert_eq!(health(kind).causes, ["its health cannot be read at present: no leader"]);
     }
-}
-
-#[test]
-fn a_command_is_shown_once_and_many_held_tables_share_a_line() {
-    let health = |tables: &str| {
-        let held = |table| {
-            Diagnostic::degraded("it is held")
-                .with_kind(DiagnosticKind::TABLE_HELD)
-                .with_table(table)
-                .with_remedy(Remedy::levada("Run", "resync", &["m", table], &[]))
-        };
-        let reports: Vec<_> = tables.split(' ').map(held).collect();
-        let (causes, problems) =
-            (reports.iter().map(ToString::to_string).collect(), reports.iter().map(Into::into).collect());
-        Health { name: "m".to_owned(), causes, problems, ..Health::default() }
-    };
-    let lines = |tables| causes::lines(&health(tables), &[health("a")]);
-    assert_eq!(lines("a"), ["m: it is held. Run `levada resync m a`", "m: it is held"]);
-    assert!(matches!(&lines("a b c d")[..], [line] if line.ends_with("`levada resync m`")));
 }

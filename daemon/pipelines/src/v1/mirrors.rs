@@ -1,6 +1,6 @@
 //! Bodies of `/v1/mirrors`.
 
-use super::{Problem, VerificationSummary};
+use super::{Explanation, Problem, VerificationSummary};
 use levada_connector_api::Activity;
 use levada_connector_api::{Config, Remedy};
 use levada_reconciler::TableStatus;
@@ -228,6 +228,8 @@ pub struct Mirror {
     pub causes: Vec<String>,
     /// The causes as data.
     pub problems: Vec<Problem>,
+    /// The causes and findings of its connectors, grouped by their origin.
+    pub explanations: Vec<Explanation>,
     /// What the source is doing, such as `snapshot` or `streaming`; empty if it has not reported that.
     pub phase: String,
     /// The phase as data: the source's activity, or `retired` after a cutover. Older nodes do not send it.

@@ -2,11 +2,13 @@
 
 mod connectors;
 mod cutover;
+mod explanations;
 mod mirrors;
 mod pipelines;
 
 pub use connectors::{ConnectorLeftovers, Problem, VerificationSummary};
 pub use cutover::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult};
+pub use explanations::{Explanation, Level, Operation, ReportSummary, Step};
 pub use mirrors::{
     Mirror, MirrorConnector, MirrorEdit, MirrorEditPlan, MirrorEffect, MirrorEffectKind, MirrorFinding,
     MirrorMigration, MirrorPlan, MirrorRemoval, MirrorRequest, MirrorSettings, MirrorSource, PlannedTable,

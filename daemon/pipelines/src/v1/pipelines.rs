@@ -1,6 +1,6 @@
 //! Bodies of `/v1/pipelines` and `/v1/leftovers`.
 
-use super::{MirrorEffect, MirrorFinding, Problem, VerificationSummary};
+use super::{Explanation, MirrorEffect, MirrorFinding, Problem, VerificationSummary};
 use levada_connector_api::Activity;
 use levada_reconciler::TableStatus;
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,8 @@ pub struct Pipeline {
     pub causes: Vec<String>,
     /// The causes as data.
     pub problems: Vec<Problem>,
+    /// The causes and findings of its connectors, grouped by their origin.
+    pub explanations: Vec<Explanation>,
     /// What the source is doing.
     pub activity: Activity,
     /// Its source; `None` for a mirror whose source was deleted.

@@ -88,7 +88,7 @@ fn the_advice_allows_the_deletes_that_the_copies_need() {
     let (mut record, sinks) = (record(Likely), [differing(200), differing(30), repaired]);
     let assessment = assess(&record, &Review::default(), &sinks);
     let mut causes = messages(&assessment, Severity::Degraded);
-    causes.push(OutdatedCopy::by_sink(&[assessment.report])["copy"][0].diagnostic("shop").to_string());
+    causes.push(OutdatedCopy::by_sink(&[assessment.report])["copy"][0].diagnostic("shop", "copy").to_string());
     let command = "`levada resync shop 'public.a b' --max-deletes 200`";
     assert!(causes.len() == 2 && causes.iter().all(|cause| cause.contains(command)), "{causes:?}");
     record.changes[0].removes_rows = true;
@@ -103,7 +103,7 @@ fn a_change_stays_open_until_every_sink_is_equal() {
     assert_eq!(assessment.settlement, None);
     assert_eq!(
         messages(&assessment, Severity::Degraded),
-        ["table public.a b changed without row events: it moved; the copy in sink lake is out of date. Run \
+        ["table public.a b: it moved; the copy in sink lake is out of date. To send all its rows again, run \
               `levada resync shop 'public.a b'`. To accept this instead, run `levada resync shop 'public.a b' --dismiss`"]
     );
     assert_eq!(assess(&record(Certain), &Review::default(), &[equal]).settlement, Some(Review::settled(10)));

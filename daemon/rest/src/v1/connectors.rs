@@ -1,9 +1,12 @@
 //! Bodies of `/v1/connectors`.
 
 use axum::http::HeaderName;
-use levada_connect::{health::CauseKind, hiding::Reveal};
+use levada_connect::{
+    health::{CauseKind, Circumstances},
+    hiding::Reveal,
+};
 use levada_connector_api::{Activity, AppliedPosition, Config};
-use levada_pipelines::v1::{Problem, VerificationSummary};
+use levada_pipelines::v1::{Explanation, Problem, VerificationSummary};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -156,6 +159,10 @@ pub struct ConnectorHealth {
     pub unsent_dead_letters: Option<u64>,
     /// The tables that a source reports as changed without row events.
     pub changed_tables: usize,
+    /// Its causes and findings, grouped by their origin.
+    pub explanations: Vec<Explanation>,
+    /// What those explanations depend on besides.
+    pub circumstances: Circumstances,
     /// The ids of the problems that users have dismissed.
     pub dismissed: Vec<String>,
     /// The tasks that run on this worker.

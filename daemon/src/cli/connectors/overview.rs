@@ -5,6 +5,7 @@ use crate::cli::{
     output::units,
     remote::{Rest, decode},
 };
+use levada_connect::health::Circumstances;
 use levada_connector_api::DiagnosticKind;
 use levada_rest::v1::{CauseKind, ChangeLog, ConnectorHealth, ConnectorSummary, Problem, SnapshotProgress};
 use levada_telemetry::plural::counted;
@@ -32,6 +33,9 @@ pub(in crate::cli) struct Overview {
     pub(in crate::cli) findings: Vec<String>,
     /// The causes and findings as data. Empty if the node does not send them.
     pub(in crate::cli) problems: Vec<Problem>,
+    /// Only [`overview_of`] finds them out.
+    #[serde(skip)]
+    pub(in crate::cli) circumstances: Circumstances,
     /// Connect's own state.
     pub(in crate::cli) state: String,
     /// The worker of the connector's instance.
@@ -151,6 +155,7 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
     let health = rest.find(&["v1", "connectors", name, "health"]).await?;
     let health: Option<ConnectorHealth> = health.as_ref().map(decode).transpose()?;
     let is_outdated = health.as_ref().is_some_and(|health| is_outdated(health, tag.as_deref()));
+    let circumstances = health.as_ref().map(|health| health.circumstances.clone()).unwrap_or_default();
 
     let summary = health.map(
         |ConnectorHealth {
@@ -181,7 +186,7 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
             ..ConnectorSummary::default()
         },
     );
-    Ok(Overview { is_outdated, ..read(name.to_owned(), &status, &info["config"], summary) })
+    Ok(Overview { is_outdated, circumstances, ..read(name.to_owned(), &status, &info["config"], summary) })
 }
 
 /// Whether a health is known to describe something else than the configuration with this entity tag. Kafka Connect and
@@ -235,6 +240,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         kind,
         health,
         is_outdated: false,
+        circumstances: Circumstances::default(),
         since,
         causes,
         cause_kinds,

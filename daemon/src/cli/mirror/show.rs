@@ -4,6 +4,7 @@ use crate::cli::{
     CliError,
     output::{Cell, Output, Table, units},
     pipelines::tables::{self, age, labelled, number, states},
+    problems,
     remote::{Rest, decode},
 };
 use levada_connector_api::Activity;
@@ -49,7 +50,7 @@ pub(super) async fn status(rest: &Rest, name: &str, lists_all: bool) -> Result<O
         (mirror.activity() == Activity::Retired)
             .then(|| "  It is cut over: its sink writes nothing, and only reports later writes".to_owned()),
     );
-    lines.extend(mirror.causes.iter().map(|cause| format!("  {cause}")));
+    lines.extend(problems::of_pipeline(&mirror.explanations, &mirror.causes));
     lines.push(String::new());
     lines.extend(facts(&mirror, decode(&data["settings"])?));
     let migrations: Vec<MirrorMigration> = decode(&data["migrations"])?;

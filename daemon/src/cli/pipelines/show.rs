@@ -4,6 +4,7 @@ use super::tables::{self, labelled, number, states};
 use crate::cli::{
     CliError,
     output::{Cell, Output, Table, units},
+    problems,
     remote::{Rest, decode},
 };
 use clap::Args;
@@ -42,7 +43,8 @@ pub(super) async fn one(rest: &Rest, name: &str, options: &ShowArgs) -> Result<O
     let pipeline: Pipeline = decode(&data)?;
 
     let mut lines = vec![format!("Pipeline {} is {}", pipeline.name, pipeline.health)];
-    lines.extend(pipeline.causes.iter().chain(&pipeline.notes).map(|line| format!("  {line}")));
+    lines.extend(pipeline.notes.iter().map(|line| format!("  {line}")));
+    lines.extend(problems::of_pipeline(&pipeline.explanations, &pipeline.causes));
     lines.push(String::new());
 
     lines.extend(pipeline.source.iter().map(|source| labelled("Source", &described(source))));

@@ -1,12 +1,12 @@
 // One connector: its health, metrics, configuration, offsets and log.
 import { ago, ask, fill, h, pretty, rate, say, short, state, table, time, toast } from "./dom.js";
 import { callText, get, path, query, remove } from "./api.js";
-import { act, actionButtons, badge, isUnhealthy } from "./health.js";
+import { actionButtons, badge } from "./health.js";
 import { chart } from "./chart.js";
 import { letters } from "./letters.js";
 import { form } from "./config.js";
 import { configHistory } from "./config-history.js";
-import { firstRisk, problemItems } from "./problems.js";
+import { problemSections } from "./problems.js";
 import { startResync, tableChangesCard } from "./resync.js";
 import { filesCard } from "./sink-files.js";
 import { snapshotCard, startSnapshot } from "./snapshot.js";
@@ -65,49 +65,28 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   return name;
 }
 
-/** The way to the records that failed. */
-const toLetters = ({ cause_kinds, problems }, { own, info }) => info.config["errors.deadletterqueue.topic.name"]
-  && (cause_kinds.includes("skipped_records") || problems.some(({ diagnostic }) => diagnostic.kind.name === "skipped_records"))
-  && h("a.button", { href: `${own}/letters` }, "View dead letter records");
-
-/** What people can do about a cause, beside what its text says. */
-function remedies(now, tasks, { name, own, info }) {
-  const links = [];
-  if (now.health === "FAILED" || tasks.some(task => task.state === "FAILED")) {
-    links.push(h("button.main.operate", { type: "button", onclick: () => act("restart", [name]) }, "Restart"));
-  }
-  links.push(h("a.button.admin", { href: `${own}/config` }, "Edit configuration"));
-  links.push(toLetters(now, { own, info }));
-  links.push(h("a.button", { href: `${own}/log` }, "View log"));
-  return links;
-}
+const hasDeadLetters = ({ cause_kinds, problems }, info) => info.config["errors.deadletterqueue.topic.name"]
+  && (cause_kinds.includes("skipped_records") || problems.some(({ diagnostic }) => diagnostic.kind.name === "skipped_records"));
 
 function overview(place, context) {
   const { at } = context;
-  const trouble = h("div"), charts = h("div.cards"), tasks = h("tbody"), events = h("tbody"), figures = h("dl.figures");
+  const problems = problemSections({ refresh: context.refresh });
+  const toLetters = h("p", { hidden: true }, h("a.button", { href: `${context.own}/letters` }, "View dead letter records"));
+  const charts = h("div.cards"), tasks = h("tbody"), events = h("tbody"), figures = h("dl.figures");
   const snapshot = snapshotCard(context.name, context.refresh);
   const verification = verificationCard(context.name, context.refresh);
   const tableChanges = tableChangesCard(context.name, context.refresh);
   const files = filesCard(context.name);
   const views = context.info.type === "sink" && viewsCard(context.name, `/v1${at}`, context.life);
-  fill(place, trouble, tableChanges.element, snapshot.element, figures, files.element, views, verification.element, charts,
+  fill(place, problems.element, problems.notes, toLetters, tableChanges.element, snapshot.element, figures, files.element, views, verification.element, charts,
     h("section.card", {}, h("header", {}, h("h2", {}, "Tasks")), table("Tasks", [["Task"], ["State"], ["Activity"], ["Lag", "num"], ["Node"]], tasks)),
     h("section.card.gap", {}, h("header", {}, h("h2", {}, "Events")), table("Events", [["Time"], ["Event"], ["Message"]], events)));
-  let shown = "";
   return async (now, signal) => {
     const [status, progress, metrics, told] = await Promise.all([
       get(`${at}/status`, signal).catch(error => { if (error.status === 404) return { tasks: [], connector: {} }; throw error; }),
       get(`/v1${at}/progress`, signal), get(`/v1${at}/metrics`, signal), get(`/v1${at}/events`, signal)]);
-    const text = JSON.stringify([now.causes, now.findings, now.health]);
-    if (text !== shown) {
-      shown = text;
-      const findings = now.problems.slice(now.causes.length);
-      fill(trouble, now.causes.length > 0 && h(isUnhealthy(now.health) && now.health !== "DEGRADED" ? "section.trouble" : "section.trouble.warn", { "aria-label": "Causes" },
-        h("h2", {}, now.causes.length === 1 ? "Cause" : `${now.causes.length} causes`), h("ul", {}, problemItems(now.problems.slice(0, now.causes.length), context)),
-        h("div.row", {}, remedies(now, status.tasks, context))),
-      now.findings.length > 0 && h(firstRisk({ problems: findings }) ? "section.trouble.warn" : "section.trouble.note", { "aria-label": "Findings" }, h("h2", {}, "Findings"), h("ul", {}, problemItems(findings, context)),
-        !now.causes.length && h("div.row", {}, toLetters(now, context))));
-    }
+    problems.update(now);
+    toLetters.hidden = !hasDeadLetters(now, context.info);
     const figure = (name, value, unit) => h("div", {}, h("dt", {}, name), h("dd", {}, value, unit && h("small", {}, ` ${unit}`)));
     const phase = progress.tasks.map(task => task.progress).find(told => told && (told.percent !== null || told.phase));
     fill(figures, figure("Throughput", rate(metrics.records_per_second.at(-1)), "records/s"),

@@ -7,10 +7,10 @@ import { mirrorParts } from "./mirror.js";
 import { pipelineCharts } from "./pipeline-charts.js";
 import { removePipeline } from "./pipeline-dialogs.js";
 import { editPipeline } from "./pipeline-edit.js";
-import { notesSection, problemsSection } from "./pipeline-problems.js";
 import { stages } from "./pipeline-stages.js";
 import { completeness, tablesCard } from "./pipeline-tables.js";
 import { verifiableSinks, verifications } from "./pipeline-verify.js";
+import { problemSections } from "./problems.js";
 import { confirmResync, resyncText } from "./resync.js";
 import { viewsCard } from "./views.js";
 
@@ -59,9 +59,8 @@ export async function show({ main, life, parts: [wanted] }) {
 
   const mirror = kind === "mirror" ? mirrorParts(pipeline, life, button) : null;
   const resync = mirror?.resync ?? ((table, maxDeletes) => confirmResync(pipeline.source.name, [table], maxDeletes));
-  const problems = problemsSection({ button, resync: hasTables && resync });
+  const problems = problemSections({ refresh: () => refresh(), resync: mirror?.resync });
   const tables = tablesCard({ button, resync, hasTables, estimateOf: mirror?.estimateOf });
-  const findings = notesSection(() => refresh());
   const runs = verifications();
   const cards = stages(runs.describe);
   const verify = button("admin", "Verify", () => runs.start(pipeline));
@@ -79,7 +78,7 @@ export async function show({ main, life, parts: [wanted] }) {
       h("div.row", {}, resume, pause, verify, addTarget, mirror?.buttons,
         button("admin", "Edit…", () => editPipeline(pipeline)), button("danger.admin", "Remove…", remove))),
     problems.element, notice, cards.element, mirror?.figures, pipelineCharts(() => pipeline, life),
-    tables.element, mirror?.migrations, findings.element,
+    tables.element, mirror?.migrations, problems.notes,
     viewsCard(name, at, life), commandsSection(() => pipeline));
 
   function draw(progress, run) {
@@ -94,6 +93,7 @@ export async function show({ main, life, parts: [wanted] }) {
     if (notice.dataset.notes !== notes.join()) fill(notice, notes.map(note => h("p.finding", {}, withCode(note))));
     notice.dataset.notes = notes.join();
 
+    problems.update(pipeline);
     cards.update(pipeline, progress);
     tables.update(pipeline.tables);
   }
@@ -102,18 +102,16 @@ export async function show({ main, life, parts: [wanted] }) {
   const refresh = life.watch(async signal => {
     // A run stores its result before it ends, so the pipeline that is read next has it.
     await runs.poll(pipeline, signal);
-    const [now, run, ...healths] = await Promise.all([
+    const [now, run, sourceHealth] = await Promise.all([
       // The pipeline disappears before its removal has responded.
       get(at, signal).catch(error => { if (!isRemoving) throw error; }),
       hasTables && pipeline.source && isAdmin() && optional(path`/v1/connectors/${pipeline.source.name}/resync`, signal),
-      ...connectorsOf(pipeline).map(connector => optional(path`/v1/connectors/${connector.name}/health`, signal)),
+      pipeline.source && optional(path`/v1/connectors/${pipeline.source.name}/health`, signal),
     ]);
     if (!now) return;
 
     pipeline = now;
-    problems.update(now, healths);
-    findings.update(healths);
-    draw(healths.find(one => one?.name === now.source?.name)?.progress, run);
+    draw(sourceHealth?.progress, run);
   }, 2000);
   return name;
 }

@@ -1,8 +1,15 @@
 // The tables of a CDC source that changed without row events: resynchronizing them, and dismissing their reports.
 import { ask, field, fill, h, say, table, toast } from "./dom.js";
-import { get, isAdmin, path, post, remove } from "./api.js";
+import { callText, get, isAdmin, path, post, remove } from "./api.js";
 
-const limit = (one, maxDeletes) => maxDeletes ? `up to ${maxDeletes}` : one.has_lost_rows ? "any number of them" : "up to 1 % of its rows";
+/** The limit on deletes that stands for none. JavaScript would round it to a number that the server rejects. */
+const UNLIMITED = "18446744073709551615";
+const isUnlimited = maxDeletes => maxDeletes === Number(UNLIMITED);
+
+function limit(one, maxDeletes) {
+  if (maxDeletes && !isUnlimited(maxDeletes)) return `up to ${maxDeletes}`;
+  return maxDeletes || one.has_lost_rows ? "any number of them" : "up to 1 % of its rows";
+}
 
 /** Who receives the rows, and what happens to each copy. */
 const effects = (plan, maxDeletes) => [
@@ -14,11 +21,19 @@ const effects = (plan, maxDeletes) => [
       : `Sink ${sink} receives them too, and cannot be repaired: it does not keep rows by key.`)]),
   ...(plan.consumer_groups.length ? [`These consumer groups receive the rows too: ${plan.consumer_groups.join(", ")}.`] : [])];
 
-export async function confirmResync(name, tables, maxDeletes) {
-  const to = path`/v1/connectors/${name}/resync`, plan = await post(to, { tables, dry_run: true });
-  return ask(`Resynchronize ${tables.join(", ")}`, h("ul", {}, effects(plan, maxDeletes).map(line => h("li", {}, line))), "Resynchronize",
-    () => post(to, { tables, max_deletes: maxDeletes }));
+export async function confirmResync(name, tables, maxDeletes, { all = false, caution } = {}) {
+  const deletes = isUnlimited(maxDeletes) ? UNLIMITED : maxDeletes ?? null;
+  const send = isDryRun => callText("POST", path`/v1/connectors/${name}/resync`,
+    `{"tables": ${JSON.stringify(tables)}, "all": ${all}, "max_deletes": ${deletes}, "dry_run": ${isDryRun}}`);
+
+  const plan = JSON.parse(await send(true));
+  const content = [caution && h("p", {}, h("strong", {}, caution)), h("ul", {}, effects(plan, maxDeletes).map(line => h("li", {}, line)))];
+  return ask(`Resynchronize ${tables.join(", ") || name}`, content, "Resynchronize", () => send(false), { danger: Boolean(caution) });
 }
+
+/** The same for the fix of a remedy. */
+export const confirmResyncFix = ({ source, tables, max_deletes }, caution) =>
+  confirmResync(source, tables.one ? [tables.one] : [], max_deletes, { all: tables === "all", caution });
 
 /** Asks which table to resynchronize, and then for confirmation. */
 export async function startResync(name) {

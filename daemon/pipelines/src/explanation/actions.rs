@@ -1,0 +1,157 @@
+//! Chooses the recommended action of a problem, and lists the other choices.
+
+use super::{
+    grouping::{Group, for_all_tables},
+    report::{FILE_WAITS, RESTARTED, Report, SHARED_FOLDER, TARGET_MISMATCH},
+    steps::{advice, command, dismissal, dismissing, edit, of_remedy, restart},
+};
+use crate::v1::Step;
+use levada_connect::{
+    catalogue,
+    guesses::{ADDRESS_KEYS, IDENTITY_KEYS},
+    health::CauseKind,
+    validate::Finding,
+};
+use levada_connector_api::{Action, DiagnosticKind, Fix, Remedy};
+use levada_table_sync::kinds::{NEEDS_RESYNC, QUERY_CHANGED};
+use std::collections::BTreeSet;
+
+/// The choices in a report's remedies, each with its steps. A dismissal corrects nothing, so it is not among them.
+fn choices(report: &Report<'_>) -> Vec<Vec<Step>> {
+    let all = report.diagnostic.remedies.chunk_by(|_, next| next.is_next_step);
+    let correcting = all.filter(|remedies| remedies[0].action != dismissing(report));
+    correcting.map(|remedies| remedies.iter().map(|remedy| of_remedy(report, remedy)).collect()).collect()
+}
+
+/// The gentlest action that works.
+pub(super) fn recommended(group: &Group<'_>) -> Vec<Step> {
+    let lead = group.lead;
+    if let Some(steps) = for_many_tables(group).or_else(|| repair_with_limit(group)) {
+        return steps;
+    }
+
+    // Only the user knows which of these choices is right.
+    if lead.kind_name() == FILE_WAITS {
+        return choices(lead).concat();
+    }
+
+    // Their commands give up a target's earlier files or another sink, while the cause is usually a wrong path or mount.
+    if [SHARED_FOLDER, TARGET_MISMATCH].contains(&lead.kind_name()) {
+        return vec![advice("Correct the target as described above. The sink then continues by itself.")];
+    }
+
+    let Some(mut steps) = choices(lead).into_iter().next() else { return without_remedy(lead) };
+    if lead.diagnostic.kind == QUERY_CHANGED {
+        let reports = group.reports();
+        steps.extend(reports.map(|report| dismissal("Once your queries use them, end the report with", report)));
+    }
+    steps
+}
+
+/// The choices other than `recommended`. Each command appears once.
+pub(super) fn alternatives(group: &Group<'_>, recommended: &[Step]) -> Vec<Vec<Step>> {
+    let mut all: Vec<_> = group.reports().flat_map(choices).collect();
+
+    let dismissible =
+        [group.lead].into_iter().chain(group.similar.iter().copied()).filter(|report| report.is_dismissible);
+    all.extend(dismissible.map(|report| vec![dismissal("To accept this and hide the report, run", report)]));
+
+    if group.lead.is_halt() || group.lead.diagnostic.kind == DiagnosticKind::TABLE_STOPPED {
+        let options: &[&str] = if group.lead.cause == Some(CauseKind::Failed) { &["--failed"] } else { &[] };
+        all.push(vec![restart("To retry at once, run", group.lead, options)]);
+    }
+
+    // A sink refers to its source's report, which is already part of this problem.
+    let text = |step: &Step| step.command.clone().or_else(|| step.sql.clone());
+    let mut shown: BTreeSet<_> = recommended.iter().map(text).collect();
+    shown.insert(Some(Action::levada("why", &[group.lead.connector.name], &[]).to_string()));
+
+    all.retain(|steps| steps.iter().filter(|step| shown.insert(text(step))).count() > 0);
+    all
+}
+
+/// One action in place of those for each table.
+fn for_many_tables(group: &Group<'_>) -> Option<Vec<Step>> {
+    if group.similar.is_empty() {
+        return None;
+    }
+
+    let widened = |remedy: &Remedy| {
+        let fix = for_all_tables(group.lead, remedy.fix.as_ref()?)?;
+        let instruction = match &fix {
+            Fix::Repair { sink, .. } => format!("To correct the rows that differ in sink {sink}, run"),
+            _ => "If the copies of all reported tables should get the source's current rows, run".to_owned(),
+        };
+        Some(of_remedy(group.lead, &Remedy::fix(instruction, fix)))
+    };
+    group.lead.diagnostic.remedies.chunk_by(|_, next| next.is_next_step).next()?.iter().map(widened).collect()
+}
+
+/// The repair by key that has stopped at its limit on deletes. The other remedy of that kind changes a key for good.
+fn repair_with_limit(group: &Group<'_>) -> Option<Vec<Step>> {
+    let waiting = group.symptoms.iter().find(|report| report.diagnostic.kind == NEEDS_RESYNC)?;
+    let remedy =
+        waiting.diagnostic.remedies.iter().find(|remedy| !matches!(remedy.fix, Some(Fix::Configure { .. })))?;
+    Some(vec![of_remedy(waiting, remedy)])
+}
+
+fn without_remedy(report: &Report<'_>) -> Vec<Step> {
+    let step = match report.cause {
+        Some(CauseKind::ClusterUnavailable) => {
+            advice("Restore the cluster. Its connectors then continue by themselves.")
+        }
+        _ if report.is_halt() => return after_halt(report),
+        _ if report.is_being_repaired() => advice("Nothing. The worker repairs this while the source runs."),
+        _ if report.kind_name() == RESTARTED => {
+            advice("Fix this error if it persists. The connector retries by itself.")
+        }
+        _ if catalogue::ends(&report.diagnostic).is_stored() => {
+            dismissal("Once you have corrected or accepted this, run", report)
+        }
+        Some(_) => advice("Fix this cause. The report then ends by itself."),
+        None => advice("Correct this, or dismiss the report if it is intended."),
+    };
+    vec![step]
+}
+
+/// The steps for a task that has failed or stalls.
+fn after_halt(report: &Report<'_>) -> Vec<Step> {
+    let circumstances = report.connector.circumstances;
+    if let Some(key) = &circumstances.rejected_key {
+        return vec![edit("To set the current password, which also restarts the connector, run", report, key)];
+    }
+
+    let needs_restart = report.cause == Some(CauseKind::Failed) && !circumstances.is_restarted;
+    let mut steps: Vec<_> = report.connector.check_errors.iter().flat_map(|error| for_error(report, error)).collect();
+    steps.dedup();
+
+    steps.push(match report.cause {
+        _ if needs_restart && steps.is_empty() => restart("Fix this error, and then run", report, &["--failed"]),
+        _ if needs_restart => restart("Then restart the failed tasks with", report, &["--failed"]),
+        Some(CauseKind::Hung) => restart("If it does not continue soon, run", report, &[]),
+        _ if !steps.is_empty() => advice("The connector then continues by itself."),
+        Some(CauseKind::NoProgress) => command("To see what it waits for, run", report, "logs", &[]),
+        _ => advice("Fix this error. The connector then continues by itself."),
+    });
+    steps
+}
+
+/// The steps for an error that the check of a halted connector has found.
+fn for_error(report: &Report<'_>, error: &Finding) -> Vec<Step> {
+    if let Some(remedies) = error.remedies.chunk_by(|_, next| next.is_next_step).next() {
+        return remedies.iter().map(|remedy| of_remedy(report, remedy)).collect();
+    }
+
+    let key = error.key.as_deref().unwrap_or("KEY");
+    let step = if error.kind == DiagnosticKind::SERVER_SETUP {
+        advice("Have the server's administrator correct this.")
+    } else if IDENTITY_KEYS.contains(&key) {
+        advice("Check that the node can reach its cloud's token service, and that its identity has the permissions.")
+    } else if ADDRESS_KEYS.contains(&key) || report.cause == Some(CauseKind::Retrying) {
+        // A task retries only transient errors, and the check then fails for the same reason.
+        advice("Check that the server in the error is running, and that the node can reach it.")
+    } else {
+        edit("If the configuration is wrong, correct it with", report, key)
+    };
+    vec![step]
+}

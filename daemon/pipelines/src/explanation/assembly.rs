@@ -1,0 +1,50 @@
+//! Turns each group of reports into an explanation.
+
+use super::{
+    actions,
+    grouping::{Group, group},
+    report::{ConnectorReports, Report},
+    wording::consequence,
+};
+use crate::v1::{Explanation, ReportSummary};
+use std::collections::BTreeSet;
+
+/// The problems of these connectors, the most urgent first. Each report belongs to exactly one.
+pub fn explain(connectors: &[ConnectorReports<'_>]) -> Vec<Explanation> {
+    let reports: Vec<_> = connectors.iter().flat_map(Report::all_of).collect();
+
+    let mut explanations: Vec<_> = group(&reports).iter().map(of_group).collect();
+    explanations.sort_by_key(|explanation| explanation.level);
+    explanations
+}
+
+fn of_group(group: &Group<'_>) -> Explanation {
+    let lead = group.lead;
+    let summary = lead.diagnostic.message.clone();
+    let action = actions::recommended(group);
+
+    let errors = if lead.is_halt() { lead.connector.check_errors } else { &[] };
+    let errors = errors.iter().map(|error| error.summary.as_deref().unwrap_or(&error.message));
+    let details = group.similar.iter().map(|report| report.diagnostic.message.as_str()).chain(errors);
+
+    let named = |report: &Report<'_>| ReportSummary {
+        connector: report.connector.name.to_owned(),
+        id: report.id.clone(),
+        message: report.diagnostic.message.clone(),
+    };
+    Explanation {
+        level: group.reports().map(Report::level).min().unwrap_or_default(),
+        connectors: distinct(group.reports().map(|report| report.connector.name)),
+        details: distinct(details.filter(|detail| !summary.contains(detail))),
+        summary,
+        consequence: consequence(lead).to_owned(),
+        alternatives: actions::alternatives(group, &action),
+        action,
+        reports: group.reports().map(named).collect(),
+    }
+}
+
+fn distinct<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    texts.filter(|text| seen.insert(*text)).map(str::to_owned).collect()
+}

@@ -1,0 +1,189 @@
+//! Decides which reports are one problem.
+
+use super::report::{AWAITING_RESUMPTION, CONVERTER_MISMATCH, RETRYING_REJECTION, Report, SLOT_LOST, SLOT_UNWATCHED};
+use levada_connect::health::CauseKind;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, ResyncTables, Severity};
+use levada_table_sync::kinds::{NEEDS_RESYNC, NOT_CURRENT, RESYNCHRONIZING, TABLE_CHANGED, TABLE_INCOMPLETE};
+use std::collections::BTreeMap;
+
+/// More tables than this share one command, if there is one for all of them.
+const MAX_SEPARATE_TABLES: usize = 3;
+/// The longest chain from a symptom to its cause (invariant 9).
+const MAX_DEPTH: usize = 4;
+
+/// The reports of one problem.
+pub(super) struct Group<'a> {
+    /// The report that names the cause.
+    pub lead: &'a Report<'a>,
+    /// The same for other tables or tasks.
+    pub similar: Vec<&'a Report<'a>>,
+    /// Those that end together with the others.
+    pub symptoms: Vec<&'a Report<'a>>,
+}
+
+impl<'a> Group<'a> {
+    pub(super) fn reports(&self) -> impl Iterator<Item = &'a Report<'a>> {
+        [self.lead].into_iter().chain(self.similar.iter().chain(&self.symptoms).copied())
+    }
+}
+
+/// Puts each report in exactly one group.
+pub(super) fn group<'a>(reports: &'a [Report<'a>]) -> Vec<Group<'a>> {
+    let mut by_connector = BTreeMap::<_, Vec<_>>::new();
+    for (index, report) in reports.iter().enumerate() {
+        // A connector can have thousands of stored findings, and none of them explains another report.
+        if report.cause.is_some() || is_table_change(&report.diagnostic) {
+            by_connector.entry(report.connector.name).or_default().push(index);
+        }
+    }
+
+    let cause_of = |index: &usize| {
+        let symptom = &reports[*index];
+        let of = |name: &str| by_connector.get(name).into_iter().flatten().copied();
+        let mut upstream = symptom.connector.circumstances.sources.iter().flat_map(|source| of(source));
+
+        upstream
+            .find(|other| follows_from_source(symptom, &reports[*other]))
+            .or_else(|| of(symptom.connector.name).find(|other| follows_from_own(symptom, &reports[*other])))
+    };
+
+    let mut groups = BTreeMap::new();
+    for (index, report) in reports.iter().enumerate() {
+        let root = std::iter::successors(Some(index), cause_of).take(MAX_DEPTH).last().unwrap_or(index);
+        let group =
+            groups.entry(root).or_insert(Group { lead: &reports[root], similar: Vec::new(), symptoms: Vec::new() });
+        if root != index {
+            group.symptoms.push(report);
+        }
+    }
+    merge_similar(groups.into_values().collect())
+}
+
+fn is_table_change(report: &Diagnostic) -> bool {
+    [TABLE_CHANGED, RESYNCHRONIZING, DiagnosticKind::TABLE_HELD].contains(&report.kind)
+}
+
+/// Whether a sink's report follows from one of its source.
+fn follows_from_source(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
+    let Diagnostic { kind, table, remedies, .. } = &symptom.diagnostic;
+
+    if *kind == NOT_CURRENT {
+        return cause.is_halt();
+    }
+    if *kind == NEEDS_RESYNC && table.is_none() {
+        return cause.kind_name() == AWAITING_RESUMPTION;
+    }
+
+    // Two sources of one sink can have tables with the same name.
+    let names_other_source = remedies.iter().any(
+        |remedy| matches!(&remedy.fix, Some(Fix::Resync { source: Some(source), .. }) if source != cause.connector.name),
+    );
+    [TABLE_CHANGED, TABLE_INCOMPLETE, NEEDS_RESYNC].contains(kind)
+        && is_table_change(&cause.diagnostic)
+        && *table == cause.diagnostic.table
+        && !names_other_source
+}
+
+/// Whether a report follows from another one of its connector.
+fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
+    let own = &symptom.diagnostic;
+    let other = &cause.diagnostic;
+    let is_gap = |report: &Diagnostic| [DiagnosticKind::GAP, DiagnosticKind::INCOMPLETE_FILES].contains(&report.kind);
+
+    // The worker sees only that a task stalls, while the connector knows why.
+    if matches!(symptom.cause, Some(CauseKind::Hung | CauseKind::NoProgress | CauseKind::Retrying)) {
+        return other.severity == Severity::Stalled || cause.cause == Some(CauseKind::ClusterUnavailable);
+    }
+
+    match symptom.kind_name() {
+        RETRYING_REJECTION | SLOT_UNWATCHED => cause.is_halt(),
+        SLOT_LOST => cause.kind_name() == AWAITING_RESUMPTION,
+        _ if own.kind == DiagnosticKind::TABLE_STOPPED => cause.kind_name() == CONVERTER_MISMATCH,
+        _ if own.kind == NOT_CURRENT => cause.is_halt() || other.kind == DiagnosticKind::TABLE_STOPPED,
+        _ if own.kind == TABLE_INCOMPLETE => other.kind == DiagnosticKind::TABLE_STOPPED && other.topic == own.topic,
+        _ if own.kind == NEEDS_RESYNC => {
+            (other.kind == TABLE_CHANGED || is_gap(other))
+                && own.table.as_ref().is_some_and(|table| concerns(other, table))
+        }
+        _ => is_gap(own) && own.remedies.is_empty() && other.kind == TABLE_INCOMPLETE && other.topic == own.topic,
+    }
+}
+
+/// Whether a report names a table, or its usual topic.
+fn concerns(report: &Diagnostic, table: &str) -> bool {
+    let prefix = report.topic.as_ref().and_then(|topic| topic.strip_suffix(table));
+    report.table.as_deref() == Some(table) || prefix.is_some_and(|prefix| prefix.ends_with('.'))
+}
+
+/// Groups with the same likeness need the same action.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Likeness<'a> {
+    connector: &'a str,
+    kind: &'a str,
+    is_cause: bool,
+    has_failed: bool,
+    commands: Vec<String>,
+    /// Whether the commands replace those for single tables.
+    is_widened: bool,
+}
+
+fn likeness<'a>(lead: &'a Report<'a>) -> Option<Likeness<'a>> {
+    let remedies = &lead.diagnostic.remedies;
+    if remedies.is_empty() && !lead.is_halt() && !lead.is_being_repaired() {
+        return None;
+    }
+
+    let mut commands = Vec::new();
+    let mut is_widened = false;
+    for remedy in remedies.chunk_by(|_, next| next.is_next_step).next().unwrap_or_default() {
+        let widened = remedy.fix.as_ref().and_then(|fix| for_all_tables(lead, fix));
+        is_widened |= widened.is_some();
+        commands.push(widened.map_or_else(|| remedy.action.to_string(), |fix| fix.action().to_string()));
+    }
+
+    Some(Likeness {
+        connector: if lead.cause == Some(CauseKind::ClusterUnavailable) { "" } else { lead.connector.name },
+        kind: lead.kind_name(),
+        is_cause: lead.cause.is_some(),
+        has_failed: lead.cause == Some(CauseKind::Failed),
+        commands,
+        is_widened,
+    })
+}
+
+/// The fix that does the same for all changed tables. A number of deletes is right for one table only (invariant 15).
+pub(super) fn for_all_tables(report: &Report<'_>, fix: &Fix) -> Option<Fix> {
+    if !is_table_change(&report.diagnostic) {
+        return None;
+    }
+
+    match fix {
+        Fix::Resync { source: Some(source), max_deletes: None, .. } => {
+            Some(Fix::resync(source, ResyncTables::Reported))
+        }
+        Fix::Repair { sink, .. } => Some(Fix::repair(sink, None)),
+        _ => None,
+    }
+}
+
+fn merge_similar(groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for key in groups.iter().filter_map(|group| likeness(group.lead)) {
+        *counts.entry(key).or_default() += 1;
+    }
+
+    let mut merged: Vec<Group<'_>> = Vec::new();
+    let mut positions = BTreeMap::new();
+    for group in groups {
+        let key = likeness(group.lead).filter(|key| !key.is_widened || counts[key] > MAX_SEPARATE_TABLES);
+        let position = key.map_or(merged.len(), |key| *positions.entry(key).or_insert(merged.len()));
+
+        if let Some(first) = merged.get_mut(position) {
+            first.similar.push(group.lead);
+            first.symptoms.extend(group.symptoms);
+        } else {
+            merged.push(group);
+        }
+    }
+    merged
+}

@@ -1,0 +1,15 @@
+//! Groups the reports of connectors by their cause, and recommends one action for each group. Pure.
+//!
+//! The REST API and `levada why` both call [`explain`]. It reads kinds, subjects and fixes, and no message.
+
+mod actions;
+mod assembly;
+mod grouping;
+mod report;
+mod steps;
+#[cfg(test)]
+mod tests;
+mod wording;
+
+pub use assembly::explain;
+pub use report::ConnectorReports;

@@ -1,0 +1,91 @@
+//! The input of an explanation: each report together with its connector.
+
+use crate::v1::{Level, Problem};
+use levada_connect::{
+    catalogue,
+    health::{CauseKind, Circumstances},
+    validate::Finding,
+};
+use levada_connector_api::{Diagnostic, Severity};
+use levada_table_sync::kinds::{RESYNCHRONIZING, TABLE_INCOMPLETE};
+
+// The crates that declare these kinds do not export them. A kind's name never changes.
+pub(super) const AWAITING_RESUMPTION: &str = "awaiting_resumption";
+pub(super) const CONVERTER_MISMATCH: &str = "converter_mismatch";
+pub(super) const FILE_WAITS: &str = "file_waits";
+pub(super) const LOST_HISTORY: &str = "lost_history";
+pub(super) const RESTARTED: &str = "restarted";
+pub(super) const RETRYING_REJECTION: &str = "retrying_rejection";
+pub(super) const SHARED_FOLDER: &str = "shared_folder";
+pub(super) const SKIPPED_RECORDS: &str = "skipped_records";
+pub(super) const SLOT_LOST: &str = "slot_lost";
+pub(super) const SLOT_UNWATCHED: &str = "slot_unwatched";
+pub(super) const TARGET_MISMATCH: &str = "target_mismatch";
+
+/// What is known about one connector.
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectorReports<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// The line of each cause.
+    pub causes: &'a [String],
+    /// The kind of each cause, if that is known.
+    pub cause_kinds: &'a [CauseKind],
+    /// The causes and then the findings. If this is empty, the lines of the causes take its place.
+    pub problems: &'a [Problem],
+    /// What its worker knows beyond the reports.
+    pub circumstances: &'a Circumstances,
+    /// The errors that a check of its configuration has just found.
+    pub check_errors: &'a [Finding],
+}
+
+/// One cause or finding.
+pub(super) struct Report<'a> {
+    pub connector: ConnectorReports<'a>,
+    /// `None` for a finding.
+    pub cause: Option<CauseKind>,
+    pub id: String,
+    pub is_dismissible: bool,
+    pub diagnostic: Diagnostic,
+}
+
+impl<'a> Report<'a> {
+    pub(super) fn all_of(connector: &ConnectorReports<'a>) -> Vec<Self> {
+        let untyped = connector.causes.iter().skip(connector.problems.len());
+        let untyped = untyped.map(|line| Problem::from(&Diagnostic::degraded(line)));
+
+        let report = |(index, Problem { id, dismissible, diagnostic, .. }): (usize, Problem)| {
+            let kind = connector.cause_kinds.get(index).copied().unwrap_or(CauseKind::Unknown);
+            let cause = (index < connector.causes.len()).then_some(kind);
+            Self { connector: *connector, cause, id, is_dismissible: dismissible, diagnostic }
+        };
+        connector.problems.iter().cloned().chain(untyped).enumerate().map(report).collect()
+    }
+
+    pub(super) fn kind_name(&self) -> &str {
+        self.diagnostic.kind.name()
+    }
+
+    pub(super) fn level(&self) -> Level {
+        if self.cause.is_some() {
+            Level::Cause
+        } else if self.diagnostic.has_impact() || catalogue::is_notable(&self.diagnostic) {
+            Level::Risk
+        } else {
+            Level::Note
+        }
+    }
+
+    /// Whether a task moves no records because of it.
+    pub(super) fn is_halt(&self) -> bool {
+        use CauseKind::{ClusterUnavailable, Failed, Hung, NoProgress, Retrying};
+
+        matches!(self.cause, Some(ClusterUnavailable | Failed | Hung | NoProgress | Retrying))
+            || self.diagnostic.severity == Severity::Stalled
+    }
+
+    /// Whether the worker is already correcting it.
+    pub(super) fn is_being_repaired(&self) -> bool {
+        [RESYNCHRONIZING, TABLE_INCOMPLETE].contains(&self.diagnostic.kind)
+    }
+}

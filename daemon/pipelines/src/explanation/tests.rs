@@ -1,0 +1,139 @@
+//! Which reports are one problem, and what is recommended for it.
+
+use super::{ConnectorReports, explain};
+use crate::v1::{Explanation, Problem};
+use levada_connect::{
+    health::{CauseKind, Circumstances},
+    validate::Finding,
+};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use levada_reconciler::{ChangedTable, OutdatedCopy};
+
+#[derive(Default)]
+struct Connector {
+    name: &'static str,
+    causes: Vec<String>,
+    kinds: Vec<CauseKind>,
+    problems: Vec<Problem>,
+    circumstances: Circumstances,
+    errors: Vec<Finding>,
+}
+
+impl Connector {
+    fn new(name: &'static str, kind: CauseKind, causes: &[Diagnostic]) -> Self {
+        Self {
+            name,
+            causes: causes.iter().map(ToString::to_string).collect(),
+            kinds: vec![kind; causes.len()],
+            problems: causes.iter().map(Problem::from).collect(),
+            ..Self::default()
+        }
+    }
+
+    fn reports(&self) -> ConnectorReports<'_> {
+        ConnectorReports {
+            name: self.name,
+            causes: &self.causes,
+            cause_kinds: &self.kinds,
+            problems: &self.problems,
+            circumstances: &self.circumstances,
+            check_errors: &self.errors,
+        }
+    }
+}
+
+/// The problems of `count` tables like `table` in the source `shop`, and in a sink of `source`.
+fn changed(count: usize, table: &ChangedTable, source: &str) -> Vec<Explanation> {
+    let numbered = |number| ChangedTable {
+        table: format!("t{number}"),
+        causes: vec!["it moved".to_owned()],
+        outdated_sinks: vec!["lake".to_owned()],
+        ..table.clone()
+    };
+    let tables: Vec<_> = (0..count).map(numbered).collect();
+    let copies: Vec<_> =
+        OutdatedCopy::by_sink(&tables)["lake"].iter().map(|copy| copy.diagnostic(source, "lake")).collect();
+
+    let shop = Connector::new("shop", CauseKind::TableChanged, &ChangedTable::diagnostics("shop", &tables));
+    let mut lake = Connector::new("lake", CauseKind::TableChanged, &copies);
+    lake.circumstances.sources = vec!["shop".to_owned(), source.to_owned()];
+    explain(&[lake.reports(), shop.reports()])
+}
+
+fn commands(problems: &[Explanation]) -> Vec<&str> {
+    problems.iter().flat_map(|problem| &problem.action).filter_map(|step| step.command.as_deref()).collect()
+}
+
+#[test]
+fn a_changed_table_is_one_problem_with_the_gentlest_remedy() {
+    let table = ChangedTable { is_repairable_by_key: true, ..ChangedTable::default() };
+    let problems = changed(1, &table, "shop");
+
+    assert_eq!(commands(&problems), ["levada verify lake --table t0 --repair"]);
+    assert_eq!(problems[0].connectors, ["shop", "lake"]);
+
+    let others: Vec<_> = problems[0].alternatives.iter().filter_map(|steps| steps[0].command.as_deref()).collect();
+    assert_eq!(others, ["levada resync shop t0", "levada resync shop t0 --dismiss"]);
+}
+
+#[test]
+fn the_table_of_another_source_is_another_problem() {
+    assert_eq!(changed(1, &ChangedTable::default(), "other").len(), 2);
+}
+
+#[test]
+fn many_tables_share_a_command_unless_it_lifts_a_limit() {
+    let held = ChangedTable { needs_confirmation: true, ..ChangedTable::default() };
+    assert_eq!(commands(&changed(2, &held, "shop")), ["levada resync shop t0", "levada resync shop t1"]);
+    assert_eq!(commands(&changed(4, &held, "shop")), ["levada resync shop"]);
+
+    let unlimited = changed(4, &ChangedTable { max_deletes: Some(u64::MAX), ..held }, "shop");
+    assert_eq!(commands(&unlimited)[3], "levada resync shop t3 --max-deletes all");
+}
+
+#[test]
+fn a_thousand_tables_with_one_remedy_are_one_problem() {
+    let stopped = |number| {
+        Diagnostic::degraded(format!("t{number} has stopped"))
+            .with_kind(DiagnosticKind::TABLE_STOPPED)
+            .with_remedy(Remedy::levada("Run", "connectors restart", &["lake"], &[]))
+    };
+    let lake = Connector::new("lake", CauseKind::Reported, &(0..1000).map(stopped).collect::<Vec<_>>());
+
+    let problems = explain(&[lake.reports()]);
+
+    assert_eq!(commands(&problems), ["levada connectors restart lake"]);
+    assert_eq!(problems[0].reports.len(), 1000);
+}
+
+#[test]
+fn the_advice_for_a_halt_follows_its_kind_and_the_key_of_the_check() {
+    for (kind, key, expected) in [
+        (CauseKind::Retrying, Some("iceberg.catalog.uri"), "Check that the server"),
+        (CauseKind::Retrying, Some("database.authentication"), "token service"),
+        (CauseKind::Failed, Some("database.hostname"), "Check that the server"),
+        (CauseKind::Failed, Some("database.dbname"), "--set database.dbname=VALUE"),
+        (CauseKind::Failed, None, "`levada connectors restart 'a b' --failed`"),
+        (CauseKind::Hung, None, "`levada connectors restart 'a b'`"),
+        (CauseKind::Reported, None, "ends by itself"),
+    ] {
+        let mut connector = Connector::new("a b", kind, &[Diagnostic::degraded("table hangs is missing")]);
+        connector.errors.extend(key.map(|key| Finding { key: Some(key.to_owned()), ..Finding::default() }));
+
+        let first = explain(&[connector.reports()])[0].action[0].to_string();
+        assert!(first.contains(expected), "{first}");
+    }
+}
+
+#[test]
+fn a_setting_of_the_server_needs_all_its_steps_and_then_a_restart() {
+    let remedies = vec![Remedy::sql("run", "A"), Remedy::sql("then run", "B").into_next_step(), Remedy::sql("or", "C")];
+    let mut connector = Connector::new("shop", CauseKind::Failed, &[Diagnostic::degraded("failed")]);
+    connector.errors.push(Finding { kind: DiagnosticKind::SERVER_SETUP, remedies, ..Finding::default() });
+
+    let problems = explain(&[connector.reports()]);
+
+    let statements: Vec<_> = problems[0].action.iter().map(|step| step.sql.as_deref()).collect();
+    assert_eq!(statements, [Some("A"), Some("B"), None]);
+    assert_eq!(commands(&problems), ["levada connectors restart shop --failed"]);
+}

@@ -1,0 +1,96 @@
+"""Each common incident is one problem, whose recommended action ends it.
+
+`LEVADA_PICTURES=DIRECTORY` saves what the web UI shows of each."""
+import shlex
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from playwright.sync_api import expect
+
+import incidents
+import levada
+import postgres
+from change_files import eventually
+from incidents import Expected, Shop
+from test_changes import pg  # noqa: F401
+from test_changes_recovery import QUICK_RESTARTS
+from test_data_health import expect_health, health
+from test_ui import View, browser  # noqa: F401
+
+FURTHER = [incidents.added_default, incidents.lost_slot, incidents.wrong_password, incidents.full_bucket, incidents.dropped_key,
+           incidents.database_down, incidents.rejected_row, incidents.edited_copy, incidents.unlogged_table]
+
+
+def problems(shop: Shop) -> list[Any]:
+    return [one for one in shop.worker.get("/v1/pipelines/shop").body["explanations"] if one["level"] != "note"]
+
+
+def wait_for_problem(shop: Shop, expected: Expected) -> Any:
+    """The only problem, once all its connectors report it."""
+    def only_problem() -> Any:
+        found = problems(shop)
+        is_expected = len(found) == 1 and expected.summary in found[0]["summary"] and found[0]["connectors"] == expected.connectors.split()
+        return is_expected and found[0]
+
+    return levada.wait_for(only_problem, 150, lambda: shop.run("why", "--all"))
+
+
+def follow(shop: Shop, steps: list[Any], value: str) -> None:
+    for step in steps:
+        if step["sql"]:
+            shop.pg.sql(step["sql"])
+        elif step["command"]:
+            shop.run(*shlex.split(step["command"].replace("VALUE", value))[1:])
+
+
+@pytest.mark.parametrize("incident", [incidents.new_mask, *(pytest.param(one, marks=pytest.mark.slow) for one in FURTHER)])
+def test_an_incident_is_one_problem_that_its_action_ends(
+    daemons: Any, pg: postgres.Server, browser: Any, incident: Callable[[Shop], Expected],  # noqa: F811
+) -> None:
+    with Shop(daemons(QUICK_RESTARTS), pg) as shop:
+        expected = incident(shop)
+        problem = wait_for_problem(shop, expected)
+
+        printed = shop.run("why")
+        print(printed)
+        assert printed.count("What happened:") == 1
+        assert expected.action in printed
+
+        view = View(browser, shop.node.rest_url)
+        shop.callback(view.page.context.close)
+        section = view.open("pipeline/shop").get_by_role("region", name="Problems")
+        expect(section.get_by_role("heading")).to_have_text("1 problem")
+        expect(section).to_contain_text(problem["consequence"])
+        view.check(f"incident-{incident.__name__}")
+
+        expected.by_hand()
+        if expected.button:
+            section.get_by_role("button", name=f"{expected.button}…").click()
+            view.page.locator("dialog").get_by_role("button", name=expected.button).click()
+            expect(view.page.locator("dialog")).to_have_count(0, timeout=120_000)
+        else:
+            follow(shop, problem["action"], expected.value)
+
+        shop.expect_equal_data()
+        print(shop.run("why"))
+        eventually(lambda: sorted(one["reports"][0]["id"].split("-")[0] for one in problems(shop)), expected.remaining.split(), shop.worker)
+
+
+@pytest.mark.slow
+def test_a_connector_is_not_healthy_between_failed_restarts(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    def restarts() -> int:
+        return str(shop.worker.get("/v1/connectors/shop/events").text).count("automatic restart")
+
+    shop = Shop(daemons(QUICK_RESTARTS), pg)
+    shop.start(has_warehouse=False)
+    pg.sql("ALTER ROLE app NOLOGIN")
+    pg.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'")
+    expect_health(shop.worker, "shop", "FAILED")
+
+    while restarts() < 5:
+        assert health(shop.worker, "shop")["health"] != "HEALTHY"
+
+    pg.sql("ALTER ROLE app LOGIN")
+    shop.order()
+    shop.expect_equal_data()
