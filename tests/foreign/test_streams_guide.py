@@ -2,6 +2,7 @@
 import json
 import random
 import subprocess
+import textwrap
 
 import pytest
 
@@ -37,9 +38,13 @@ def test_the_guide_shows_the_example(example: str) -> None:
     assert code in blocks(GUIDE, "rust")
 
 
+def test_the_guide_shows_a_part_of_the_payments_example() -> None:
+    assert textwrap.indent(blocks(GUIDE, "rust")[-1], "    ") in (levada.ROOT / "streams/examples/payments.rs").read_text()
+
+
 @pytest.mark.timeout(400)
 def test_revenue_equals_sql_in_files_and_in_a_table(daemons, tmp_path, monkeypatch) -> None:
-    setup, query = blocks(GUIDE, "sql")
+    setup, query, _ = blocks(GUIDE, "sql")
     (sink,) = blocks("docs/reference/streams.md", "json")
     rng = random.Random(1)
     daemon = daemons()
@@ -68,7 +73,7 @@ def test_revenue_equals_sql_in_files_and_in_a_table(daemons, tmp_path, monkeypat
             database.sql("UPDATE orders SET customer_id = NULL WHERE id = 1; DELETE FROM orders WHERE id = 1")
             assert check() == ["2|Ben|2|184.35"]
 
-            # This migration has no events, so only the resynchronization brings the new amounts.
+            # This migration has no events, so only a repair brings the new amounts.
             database.sql("ALTER TABLE orders ALTER amount TYPE numeric(10, 2) USING amount * 2")
             subprocess.run([levada.BINARY, "resync", "shop", "public.orders", "--url", daemon.rest_url], check=True, timeout=120)
             assert check() == ["2|Ben|2|368.70"]

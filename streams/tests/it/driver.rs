@@ -3,6 +3,7 @@
 mod change_events;
 mod errors;
 mod patterns;
+mod table_reads;
 mod tables;
 
 use levada_streams::{
