@@ -3273,6 +3273,19 @@ components:
           description: Null for a mirror whose source was deleted
           oneOf: [{$ref: "#/components/schemas/PipelineConnector"}, {type: "null"}]
         sinks: {type: array, items: {$ref: "#/components/schemas/PipelineConnector"}}
+        applications:
+          description: The stream applications that read its topics
+          type: array
+          items:
+            type: object
+            required: [name, state, lag, inputs, incomplete_inputs, outputs]
+            properties:
+              name: {type: string}
+              state: {enum: [running, stopped]}
+              lag: {type: integer, description: "The offsets that it has yet to commit, also in its internal topics"}
+              inputs: {type: array, items: {type: string}}
+              incomplete_inputs: {type: array, items: {type: string}}
+              outputs: {type: array, items: {type: string}, description: The topics of its result tables}
         topics: {type: array, items: {type: string}}
         lag: {type: [integer, "null"], description: The records that the slowest sink has yet to write}
         slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null unless a PostgreSQL source runs}

@@ -9,7 +9,7 @@ use crate::{
     pause, table_summary,
     v1::{Mirror, Pipeline, PipelineConnector, Problem, VerificationSummary},
 };
-use levada_connect::facts::RunState;
+use levada_connect::{facts::RunState, monitor::applications_of};
 use levada_connector_api::{Activity, TableCondition, TableFault};
 use levada_reconciler::{CopyFreshness, MirrorFacts, TableState, TableStatus, UserAction};
 use levada_table_sync::consistency::Applied;
@@ -174,6 +174,7 @@ async fn observe(
         source: members.source.as_ref().map(shown),
         lag: sinks.iter().filter_map(|sink| sink.lag).max(),
         sinks,
+        applications: applications_of(&cx.monitor, &source),
         topics,
         slot_bytes: gauge.and_then(|gauge| u64::try_from(gauge.value).ok()),
         notes: Vec::new(),

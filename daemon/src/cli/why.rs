@@ -12,7 +12,7 @@ use super::{
 use clap::Args;
 use clap_complete::ArgValueCandidates;
 use levada_broker::cluster::{ClusterHealth, Problem, ProblemKind};
-use levada_connect::catalogue;
+use levada_connect::{applications::ApplicationStatus, catalogue};
 use levada_connector_api::Diagnostic;
 use levada_env::time::{self, Duration};
 use levada_pipelines::explain;
@@ -164,7 +164,7 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
         (true, _) if count == 0 && !deleted.is_empty() => {}
         (true, true) => text.push(format!("None of the {count} connectors reports a problem.\n")),
         (true, false) => text.push(format!("Nothing is wrong with the {count} connectors.\n")),
-        (false, _) => text.push(connectors_text(&all, &problems, arguments.all)),
+        (false, _) => text.push(connectors_text(&all, &[], &problems, arguments.all)),
     }
 
     let data = all.iter().map(|one| one.data(&problems)).collect();
@@ -189,11 +189,13 @@ async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Output
 
     // A sink's problem may have its cause in a source.
     let sources = neighbours(rest, &shown[0].found.circumstances.sources).await;
+    let mut applications = Vec::new();
     if !shown[0].found.cause_kinds.contains(&CauseKind::ClusterUnavailable)
         && let Ok(Some(pipeline)) = pipeline_of_source(rest, name).await
     {
         let sinks: Vec<_> = pipeline.sinks.into_iter().map(|sink| sink.name).collect();
         shown.extend(neighbours(rest, &sinks).await);
+        applications = pipeline.applications;
     }
 
     let mut problems = explain(&shown.iter().chain(&sources).map(Diagnosis::reports).collect::<Vec<_>>());
@@ -203,7 +205,7 @@ async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Output
         [only] => only.data(&problems),
         both => both.iter().map(|one| one.data(&problems)).collect(),
     };
-    Ok(Output { data, names, text: connectors_text(&shown, &problems, shows_all) })
+    Ok(Output { data, names, text: connectors_text(&shown, &applications, &problems, shows_all) })
 }
 
 /// The connectors with these names, as far as they can be read.
@@ -215,8 +217,14 @@ async fn neighbours(rest: &Rest, names: &[String]) -> Vec<Diagnosis> {
     all
 }
 
-fn connectors_text(connectors: &[Diagnosis], explanations: &[Explanation], shows_all: bool) -> String {
+fn connectors_text(
+    connectors: &[Diagnosis],
+    applications: &[ApplicationStatus],
+    explanations: &[Explanation],
+    shows_all: bool,
+) -> String {
     let mut text: String = connectors.iter().map(|one| one.text(explanations, shows_all, painted())).collect();
+    text.extend(applications.iter().map(|one| clean(&format!("Application {one}")) + "\n"));
     for problem in explanations {
         text.push('\n');
         text.extend(problems::lines(problem, shows_all).iter().map(|line| clean(line) + "\n"));

@@ -69,10 +69,12 @@ pub struct Loss {
     pub topic: String,
     /// What has happened. Earlier releases omit it, and all that follows.
     pub message: String,
-    /// What a user has to change in the application.
+    /// What a user has to check or change in the application first, if anything.
     pub advice: String,
     /// Whether a resynchronization of the table ends it.
     pub needs_rows: bool,
+    /// Whether only a reset of the application corrects the results.
+    pub needs_reset: bool,
     /// Whether the table lacks its first records.
     pub lacks_start: bool,
     /// Distinguishes it from earlier reports with the same message.

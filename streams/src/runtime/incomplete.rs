@@ -142,7 +142,8 @@ impl IncompleteInput {
         let shown = Loss {
             topic: self.topic.clone(),
             message: self.message(),
-            advice: self.advice(),
+            advice: self.preparation().unwrap_or_default().to_owned(),
+            needs_reset: self.needs_reset(),
             needs_rows: self.is_cdc_table && lacks_records,
             lacks_start,
             found_at_ms: Env::real().clock.wall_ms(),
@@ -193,42 +194,46 @@ impl IncompleteInput {
         format!("the input {topic}-{partition} is incomplete, so results can be wrong: {cause}")
     }
 
-    fn advice(&self) -> String {
-        let resend = if self.is_cdc_table {
-            "Run `levada resync SOURCE TABLE`; unless the source has preset=changes, then call `dismiss_incomplete_input`"
-        } else {
-            "Write the missing records again if you can, and then call `dismiss_incomplete_input`"
-        };
+    fn needs_reset(&self) -> bool {
+        self.loss.is_of_topic() || matches!(self.loss, InputLoss::PartialKey { .. })
+    }
 
-        let advice = match self.loss {
+    /// What has to precede the reset or the resynchronization.
+    fn preparation(&self) -> Option<&'static str> {
+        Some(match self.loss {
             InputLoss::Restored => {
-                "Once their sinks run, stop all instances and run `levada-streams-reset`. If the restore has lost \
-                 nothing, call `dismiss_incomplete_input`"
+                "Wait until their sinks run, or call `dismiss_incomplete_input` if the restore has lost nothing"
             }
-            InputLoss::OtherPartitioner => {
-                "Call `repartition` on its stream before the join, and reset the application"
-            }
+            InputLoss::OtherPartitioner => "Call `repartition` on its stream before the join",
             InputLoss::UnorderedRows | InputLoss::CorrectedRows => {
-                "To compute them again, stop all instances and run `levada-streams-reset`. The topic has to be read with \
-                 `table` and `with_timestamps` for that"
+                "Check that the topic is read with `table` and `with_timestamps`"
             }
             InputLoss::PartialKey { .. } => {
-                "Complete the type and reset the application, or call `dismiss_incomplete_input` if its fields are unique"
+                "Complete the type, or call `dismiss_incomplete_input` if its fields are unique"
             }
-            InputLoss::MissingColumn { .. } => {
-                &format!("Give the field `#[serde(alias = \"NEW_NAME\")]`, or remove it. {resend}")
-            }
+            InputLoss::MissingColumn { .. } => "Give the field `#[serde(alias = \"NEW_NAME\")]`, or remove it",
             InputLoss::MissingStart { .. }
             | InputLoss::Gap { .. }
             | InputLoss::TopicDeleted
-            | InputLoss::TopicRecreated => resend,
-        };
-        advice.to_owned()
+            | InputLoss::TopicRecreated => return None,
+        })
     }
 }
 
 impl fmt::Display for IncompleteInput {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}. {}", self.message(), self.advice())
+        write!(out, "{}. ", self.message())?;
+        if let Some(preparation) = self.preparation() {
+            write!(out, "{preparation}. ")?;
+        }
+
+        out.write_str(if self.needs_reset() {
+            "To correct the results, stop all instances and run `levada-streams-reset`"
+        } else if self.is_cdc_table {
+            "Run `levada resync SOURCE TABLE`; unless the source has preset=changes, then call \
+             `dismiss_incomplete_input`"
+        } else {
+            "Write the missing records again if you can, and then call `dismiss_incomplete_input`"
+        })
     }
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     time::Duration,
 };
 
@@ -39,6 +40,22 @@ pub struct ApplicationStatus {
     pub incomplete_inputs: Vec<String>,
     /// The topics of its result tables.
     pub outputs: Vec<String>,
+}
+
+impl fmt::Display for ApplicationStatus {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match self.state {
+            ApplicationState::Running => "RUNNING",
+            ApplicationState::Stopped => "STOPPED",
+            ApplicationState::Unknown => "UNKNOWN",
+        };
+        write!(out, "{} is {state}, with a lag of {}", self.name, self.lag)?;
+
+        if !self.incomplete_inputs.is_empty() {
+            write!(out, " and incomplete input of {}", self.incomplete_inputs.join(", "))?;
+        }
+        Ok(())
+    }
 }
 
 /// The worker's entry on the sinks of one result topic. A reset deletes it. This is a stored format.

@@ -32,14 +32,14 @@ pub(crate) fn open_losses(application: &Application, dismissals: &[String]) -> V
     all.filter(|(id, _)| !dismissals.contains(id)).collect()
 }
 
-/// If the loss needs rows, the caller adds the command that sends them.
+/// The caller adds the remedy, which depends on the writer of the topic.
 pub(crate) fn incomplete(application: &Application, loss: &Loss) -> Diagnostic {
     let name = &application.name;
     let Loss { topic, message, advice, found_at_ms, .. } = loss;
 
     let text = if message.is_empty() {
         format!("application {name} reports incomplete input of {topic}; its log has the cause and the remedy")
-    } else if loss.needs_rows || advice.is_empty() {
+    } else if advice.is_empty() {
         format!("in application {name}, {message}")
     } else {
         format!("in application {name}, {message}. {advice}")
@@ -61,8 +61,7 @@ pub(crate) fn delay(application: &Application) -> Option<Diagnostic> {
         // Its offsets distinguish this stop from one that a user has dismissed.
         let committed: i64 = application.positions.iter().filter_map(|position| position.committed).sum();
         let text = format!("application {name} has stopped with records waiting, and its lag is {lag}");
-        let remedy =
-            Remedy::levada("Start it again. Only if it is no longer needed, run", "groups delete", &[name], &[]);
+        let remedy = Remedy::levada("If it is no longer needed, run", "groups delete", &[name], &[]);
         let report = Diagnostic::note(text).with_kind(APPLICATION_STOPPED).with_remedy(remedy);
         return Some(report.with_occurrence(format!("{name} at {committed}")));
     }

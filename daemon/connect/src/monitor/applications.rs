@@ -78,11 +78,13 @@ fn of_source(monitor: &Monitor, source: &str) -> Vec<Diagnostic> {
                 continue;
             }
 
-            if loss.needs_rows {
+            if loss.needs_reset {
+                report.remedies.push(reports::reset_remedy(application));
+            } else if application.has_table(&loss.topic) {
                 // The report of the automatic repair takes its place.
                 let is_repair =
                     |other: &Diagnostic| other.kind == ChangeLog::TABLE_INCOMPLETE && other.topic == report.topic;
-                if log_reports(view, source).iter().any(is_repair) {
+                if loss.needs_rows && log_reports(view, source).iter().any(is_repair) {
                     continue;
                 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     grouping::{Group, for_all_tables},
-    report::{FILE_WAITS, RESTARTED, Report, SHARED_FOLDER, TARGET_MISMATCH},
+    report::{APPLICATION_LATE, APPLICATION_STOPPED, FILE_WAITS, RESTARTED, Report, SHARED_FOLDER, TARGET_MISMATCH},
     steps::{advice, command, dismissal, dismissing, edit, of_remedy, restart},
 };
 use crate::v1::Step;
@@ -28,6 +28,11 @@ pub(super) fn recommended(group: &Group<'_>) -> Vec<Step> {
     let lead = group.lead;
     if let Some(steps) = for_many_tables(group).or_else(|| repair_with_limit(group)) {
         return steps;
+    }
+
+    // No command of the node starts an application.
+    if lead.kind_name() == APPLICATION_STOPPED {
+        return vec![advice("Start the application again. If it has failed, its log has the cause.")];
     }
 
     // Only the user knows which of these choices is right.
@@ -102,6 +107,9 @@ fn without_remedy(report: &Report<'_>) -> Vec<Step> {
         }
         _ if report.is_halt() => return after_halt(report),
         _ if report.is_being_repaired() => advice("Nothing. The worker repairs this while the source runs."),
+        _ if report.kind_name() == APPLICATION_LATE => {
+            advice("Check that the source runs, and read the application's log.")
+        }
         _ if report.kind_name() == RESTARTED => {
             advice("Fix this error if it persists. The connector retries by itself.")
         }

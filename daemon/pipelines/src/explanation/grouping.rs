@@ -100,6 +100,8 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
         SLOT_LOST => cause.kind_name() == AWAITING_RESUMPTION,
         _ if own.kind == DiagnosticKind::TABLE_STOPPED => cause.kind_name() == CONVERTER_MISMATCH,
         _ if own.kind == NOT_CURRENT => cause.is_halt() || other.kind == DiagnosticKind::TABLE_STOPPED,
+        // A source also has the reports of its applications.
+        _ if own.kind == TABLE_INCOMPLETE && other.kind == RESYNCHRONIZING => own.table == other.table,
         _ if own.kind == TABLE_INCOMPLETE => other.kind == DiagnosticKind::TABLE_STOPPED && other.topic == own.topic,
         _ if own.kind == NEEDS_RESYNC => {
             (other.kind == TABLE_CHANGED || is_gap(other))

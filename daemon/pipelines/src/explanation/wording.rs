@@ -1,6 +1,9 @@
 //! The sentences that say what a problem means for the data.
 
-use super::report::{AWAITING_RESUMPTION, FILE_WAITS, LOST_HISTORY, RESTARTED, Report, SKIPPED_RECORDS};
+use super::report::{
+    APPLICATION_LATE, APPLICATION_STOPPED, AWAITING_RESUMPTION, FILE_WAITS, LOST_HISTORY, RESTARTED, Report,
+    SKIPPED_RECORDS,
+};
 use levada_connect::health::CauseKind;
 use levada_connector_api::{DiagnosticKind, Impact};
 use levada_table_sync::kinds::{NOT_CURRENT, QUERY_CHANGED, TABLE_CHANGED};
@@ -16,6 +19,7 @@ pub(super) fn consequence(report: &Report<'_>) -> &'static str {
     let kind = &report.diagnostic.kind;
 
     match report.kind_name() {
+        APPLICATION_LATE | APPLICATION_STOPPED => "The results of this application lack recent changes.",
         AWAITING_RESUMPTION => "The targets may differ from the source, and get no new changes.",
         FILE_WAITS => "The rows of this file wait for your decision.",
         LOST_HISTORY => "This affects only the history, and not the current rows.",

@@ -1,6 +1,7 @@
 //! Bodies of `/v1/pipelines` and `/v1/leftovers`.
 
 use super::{Explanation, MirrorEffect, MirrorFinding, Problem, VerificationSummary};
+use levada_connect::applications::ApplicationStatus;
 use levada_connector_api::Activity;
 use levada_reconciler::TableStatus;
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,8 @@ pub struct Pipeline {
     pub source: Option<PipelineConnector>,
     /// The sinks that read its topics.
     pub sinks: Vec<PipelineConnector>,
+    /// The stream applications that read them.
+    pub applications: Vec<ApplicationStatus>,
     /// The source's topics that exist.
     pub topics: Vec<String>,
     /// The records of those topics that the slowest sink has yet to write.

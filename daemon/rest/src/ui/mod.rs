@@ -61,6 +61,7 @@ files! {
     "mirror.js": SCRIPT,
     "new-connector.js": SCRIPT,
     "new-mirror.js": SCRIPT,
+    "pipeline-applications.js": SCRIPT,
     "pipeline-charts.js": SCRIPT,
     "pipeline-dialogs.js": SCRIPT,
     "pipeline-edit.js": SCRIPT,

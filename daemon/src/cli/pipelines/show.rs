@@ -49,6 +49,7 @@ pub(super) async fn one(rest: &Rest, name: &str, options: &ShowArgs) -> Result<O
 
     lines.extend(pipeline.source.iter().map(|source| labelled("Source", &described(source))));
     lines.extend(pipeline.sinks.iter().map(|sink| labelled("Sink", &described(sink))));
+    lines.extend(pipeline.applications.iter().map(|application| labelled("Application", &application.to_string())));
     lines.extend(tables::facts([
         ("Tables", Some(states(&pipeline.tables))),
         ("WAL in the slot", pipeline.slot_bytes.map(|bytes| units::bytes(bytes as i64))),

@@ -4,6 +4,7 @@ import { curlCommands } from "./commands.js";
 import { fill, h, say, toast, withCode } from "./dom.js";
 import { badge } from "./health.js";
 import { mirrorParts } from "./mirror.js";
+import { applicationsCard } from "./pipeline-applications.js";
 import { pipelineCharts } from "./pipeline-charts.js";
 import { removePipeline } from "./pipeline-dialogs.js";
 import { editPipeline } from "./pipeline-edit.js";
@@ -61,6 +62,7 @@ export async function show({ main, life, parts: [wanted] }) {
   const resync = mirror?.resync ?? ((table, maxDeletes) => confirmResync(pipeline.source.name, [table], maxDeletes));
   const problems = problemSections({ refresh: () => refresh(), resync: mirror?.resync });
   const tables = tablesCard({ button, resync, hasTables, estimateOf: mirror?.estimateOf });
+  const applications = applicationsCard();
   const runs = verifications();
   const cards = stages(runs.describe);
   const verify = button("admin", "Verify", () => runs.start(pipeline));
@@ -78,7 +80,7 @@ export async function show({ main, life, parts: [wanted] }) {
       h("div.row", {}, resume, pause, verify, addTarget, mirror?.buttons,
         button("admin", "Edit…", () => editPipeline(pipeline)), button("danger.admin", "Remove…", remove))),
     problems.element, notice, cards.element, mirror?.figures, pipelineCharts(() => pipeline, life),
-    tables.element, mirror?.migrations, problems.notes,
+    tables.element, applications.element, mirror?.migrations, problems.notes,
     viewsCard(name, at, life), commandsSection(() => pipeline));
 
   function draw(progress, run) {
@@ -96,6 +98,7 @@ export async function show({ main, life, parts: [wanted] }) {
     problems.update(pipeline);
     cards.update(pipeline, progress);
     tables.update(pipeline.tables);
+    applications.update(pipeline);
   }
 
   draw();
