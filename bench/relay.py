@@ -19,13 +19,14 @@ def forward_windows(source: socket.socket, target: socket.socket, pause: float =
         target.sendall(source.recv(WINDOW_BYTES))
 
 
-def forward_delayed(source: socket.socket, target: socket.socket, delay: float) -> None:
+def forward_delayed(source: socket.socket, target: socket.socket, delay: float, received: Callable[[], None] = lambda: None) -> None:
     """Passes each byte after the delay, until either side closes."""
     pending: queue.Queue[tuple[float, bytes]] = queue.Queue(4096)
 
     def receive() -> None:
         with contextlib.suppress(OSError):
             while data := source.recv(WINDOW_BYTES):
+                received()
                 pending.put((time.monotonic() + delay, data))
         pending.put((0, b""))
 

@@ -44,6 +44,7 @@ import tiered  # noqa: E402
 import tls  # noqa: E402
 import transactions  # noqa: E402
 import verify  # noqa: E402
+import verify_costs  # noqa: E402
 from measure import levada  # noqa: E402
 
 SECTIONS = {"pipeline": pipeline, "scaling": scaling, "sessions": sessions, "records": record_path,
@@ -52,7 +53,7 @@ SECTIONS = {"pipeline": pipeline, "scaling": scaling, "sessions": sessions, "rec
             "java": java_source, "python": python_source, "tls": tls, "cluster": three_nodes, "streams": streams,
             "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch,
             "mysql": mysql_source, "tables": many_tables, "tiered": tiered, "checkpoints": checkpoints, "mirror": subscription,
-            "rekey": rekey, "shapes": shapes}
+            "rekey": rekey, "shapes": shapes, "verify-costs": verify_costs}
 
 
 def main():
@@ -84,6 +85,7 @@ def main():
     parser.add_argument("--transactions", type=int, default=1000, help="transactions of 100 records in each run of the transactions section")
     parser.add_argument("--verified", type=lambda text: [int(rows) for rows in text.split(",")], default=[1_000_000, 10_000_000],
                         help="rows of the tables that the verify section compares, comma-separated")
+    parser.add_argument("--costs", nargs="+", choices=list(verify_costs.PARTS), default=list(verify_costs.PARTS), help="rows of verify-costs")
     parser.add_argument("--shapes", nargs="+", choices=list(shapes.SHAPES), default=list(shapes.SHAPES), help="rows of the shapes section")
     parser.add_argument("--shape-size", type=float, default=1.0, help="factor for its numbers of tables, rows and seconds")
     parser.add_argument("--shape-databases", nargs="+", choices=shapes.DATABASES, default=shapes.DATABASES, help="its databases")

@@ -203,3 +203,18 @@ def test_a_large_table_is_equal_under_writes_and_a_dropped_one_is_left_out(daemo
 
     pg.sql("DROP TABLE old; TRUNCATE t")
     eventually(lambda: cli(daemon, "verify", "lake").returncode, EQUAL, worker)
+
+
+def test_the_objects_before_a_truncation_are_not_read(daemons, pg, store, bucket):  # noqa: F811
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 9)")
+    daemon = daemons()
+    start(daemon, pg, lake=SINK | {"connector.class": "S3Sink", "s3.bucket.name": bucket, "store.url": store.meta.endpoint_url,
+                                   "aws.access.key.id": "key", "aws.secret.access.key": "secret", "flush.size": "1"})
+    assert counts(verify(daemon, EQUAL)) == {"t": 9}
+
+    for earlier in store.list_objects_v2(Bucket=bucket, Prefix="shop")["Contents"]:
+        store.put_object(Bucket=bucket, Key=earlier["Key"], Body=b"unreadable")
+    pg.sql("TRUNCATE t; INSERT INTO t VALUES (1), (2)")
+
+    table = verify(daemon, EQUAL)["t"]
+    assert (table["target_rows"], table["completeness"]) == (2, "whole")

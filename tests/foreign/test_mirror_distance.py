@@ -145,3 +145,14 @@ def test_lost_connections_of_the_pool_duplicate_no_row(pipe, keys):
             query(pipe.target, f"SELECT pg_terminate_backend(pid) {others}")
         pipe.wait_until_equal()
         pipe.wait_until_settled()
+
+
+@pytest.mark.parametrize("pipe", ["postgres"], indirect=True)
+def test_a_verification_needs_few_round_trips_for_each_table(pipe):
+    with relayed(pipe) as (keys, round_trips):
+        started(pipe, *SETUP, sink=keys)
+        of_sink = set(round_trips)
+        assert len(pipe.verify()) == len(TABLES)
+
+        # A loaded machine divides some pipelines. Without any, each table takes more than six.
+        assert sum(connection not in of_sink for connection in round_trips) < 5 * len(TABLES)
