@@ -15,6 +15,9 @@ pub const ELEMENTS_TEXT_OF: &str = "__levada.elements.text.of";
 /// The schema parameter with a column's name in the database. It survives adjustments for Avro, and renames by transforms.
 pub const COLUMN_NAME: &str = "__debezium.source.column.name";
 
+/// The schema parameter of a column that `ChangeRows` has renamed. It has the field's name in the event and in its key.
+pub const EVENT_FIELD_NAME: &str = "__levada.event.field.name";
+
 /// Whether values of a schema are Debezium's change events.
 pub fn is_envelope(schema: &Schema) -> bool {
     let named = schema.name.as_deref().is_some_and(|name| name.ends_with(".Envelope") || name == "Envelope");

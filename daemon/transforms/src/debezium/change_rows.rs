@@ -12,7 +12,7 @@ use levada_connector_api::{
     config::KeyError,
     logical::TIMESTAMP,
 };
-use levada_connector_support::change_events::COLUMN_NAME;
+use levada_connector_support::change_events::{COLUMN_NAME, EVENT_FIELD_NAME};
 use levada_formats::shared_schema;
 use levada_table_sync::format::Description;
 use std::{collections::HashSet, iter, mem, sync::Arc};
@@ -318,8 +318,11 @@ fn row_schema(envelope: &Schema, config: &Config, has_old_row: bool) -> Result<S
             name.push('_');
         }
 
-        let column = shared_schema(Schema { optional: true, default: None, ..(*field.schema).clone() });
-        add_field(&mut schema, &name, column)?;
+        let mut column = Schema { optional: true, default: None, ..(*field.schema).clone() };
+        if name != field.name {
+            column.parameters.insert(EVENT_FIELD_NAME.to_owned(), field.name.clone());
+        }
+        add_field(&mut schema, &name, shared_schema(column))?;
     }
 
     let types = [

@@ -5,7 +5,7 @@ use levada_connector_api::{
     Config, Field, Schema,
     verify::{Column, Layout},
 };
-use levada_connector_support::change_events::COLUMN_NAME;
+use levada_connector_support::change_events::{COLUMN_NAME, EVENT_FIELD_NAME};
 
 /// The names of the columns that `ChangeRows` adds.
 pub struct AddedColumns {
@@ -62,6 +62,13 @@ impl AddedColumns {
 
 /// The field of `row` that has the value of a key's field.
 fn counterpart<'a>(key: &Field, row: &'a Schema) -> Result<&'a Field, MissingColumn> {
+    // A key has only the adjusted name, from which the column's own cannot be derived.
+    if let Some(renamed) =
+        row.fields.iter().find(|field| field.schema.parameters.get(EVENT_FIELD_NAME) == Some(&key.name))
+    {
+        return Ok(renamed);
+    }
+
     let original = key.schema.parameters.get(COLUMN_NAME).unwrap_or(&key.name);
     let by_parameter = row.fields.iter().find(|field| field.schema.parameters.get(COLUMN_NAME) == Some(original));
     let by_name = || row.field(original).or_else(|| row.field(&key.name)).map(|(_, field)| field);
