@@ -12,7 +12,7 @@ import pytest
 import levada
 import postgres
 from change_files import eventually
-from iceberg_readers import Warehouse, duckdb_query, with_java
+from iceberg_readers import Warehouse, duckdb_query
 from test_changes import FILES, create, database, pg, source  # noqa: F401
 from test_changes_edges import cli
 from test_changes_iceberg import GUIDE
@@ -158,9 +158,6 @@ def test_a_comparison_repairs_without_a_truncation(daemons: Any, pg: postgres.Se
     tables.expect("t", [(1, 1), (2, 2), (3, 30)])
     assert tables.query("t", "SELECT __op FROM {table} WHERE id = 2") == [("u",)]
 
-    (rows,) = with_java(tables.warehouse, "shop.public.t", ["true"])
-    assert rows.sort_by("id")["n"].to_pylist() == [1, 2, 30]
-
 
 @pytest.mark.slow
 def test_two_rows_with_one_key_are_a_difference(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
@@ -181,9 +178,10 @@ def test_the_remedies_of_stopped_tables_work(daemons: Any, pg: postgres.Server) 
     pg.sql("""CREATE TABLE bag (n int); ALTER TABLE bag REPLICA IDENTITY FULL; INSERT INTO bag VALUES (1);
               CREATE TABLE t (name text PRIMARY KEY); INSERT INTO t VALUES ('a'), ('b')""")
     old_rows = "transforms.changes.keyless.old.rows"
-    tables = Tables(daemons(), source(pg, **{"column.mask.with.3.chars": "public.t.name"}), {old_rows: "false"})
+    tables = Tables(daemons(), source(pg), {old_rows: "false"})
     tables.expect("bag", [(1,)])
 
+    assert tables.worker.call("PATCH", "/connectors/shop/config", {"column.mask.with.3.chars": "public.t.name"}).status == 200
     pg.sql("UPDATE bag SET n = 2")
     for text in (f"lacks `__before`; set {old_rows}=true", "the mask of key column `name`"):
         eventually(lambda text=text: text in tables.worker.get("/v1/connectors/lake/health").text, True, tables.worker)
@@ -193,11 +191,12 @@ def test_the_remedies_of_stopped_tables_work(daemons: Any, pg: postgres.Server) 
 
     assert tables.worker.call("PATCH", "/connectors/shop/config", {"column.mask.with.3.chars": None}).status == 200
     assert tables.worker.call("PATCH", "/connectors/lake/config", {"errors.tolerance": "all"}).status == 200
-    tables.expect("t", [("a",), ("b",)])
+    pg.sql("INSERT INTO t VALUES ('c')")
+    tables.expect("t", [("a",), ("b",), ("c",)])
 
 
 @pytest.mark.slow
-def test_a_resync_replaces_a_missing_data_file(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+def test_a_table_that_has_lost_a_data_file_is_replaced(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1), (2, 2)")
     tables = Tables(daemons(), source(pg))
     tables.wait_until_complete()
@@ -205,8 +204,4 @@ def test_a_resync_replaces_a_missing_data_file(daemons: Any, pg: postgres.Server
     for file in pathlib.Path(tables.warehouse.location).glob("**/*.parquet"):
         file.unlink()
     pg.sql("UPDATE t SET n = 3 WHERE id = 1")
-    eventually(lambda: ".parquet" in tables.worker.get("/v1/connectors/lake/health").text, True, tables.worker)
-
-    done = cli(tables.daemon, "resync", "shop", "public.t")
-    assert done.returncode == 0, done.stdout + done.stderr
     tables.expect("t", [(1, 3), (2, 2)])

@@ -20,7 +20,7 @@ use crate::{
     row::MoveId,
 };
 use levada_backoff::Backoff;
-use levada_connector_api::ConnectorError;
+use levada_connector_api::{ConnectorError, ErrorKind};
 use levada_iceberg::{Change, DataFile, Error, catalog::CatalogError, parallel};
 use parking_lot::Mutex;
 use roaring::RoaringTreemap;
@@ -162,7 +162,7 @@ impl Target {
         assignment: &Assignment,
     ) -> Result<Option<Prepared>, Failure> {
         let is_keyed = self.assign_keys_to_appends()?;
-        let (mut ready, found) = self.find_rows(services)?;
+        let (mut ready, found) = self.find_readable_rows(services)?;
         let mut plan = plan::plan(&self.buffer.operations, ready, &found);
         while let Some(delete) = plan.first_unnoted.filter(|_| self.has_omitted_values) {
             ready = delete as usize;
@@ -268,13 +268,31 @@ impl Target {
         Ok(is_keyed)
     }
 
+    /// [`Self::find_rows`], without the data files that a current table has lost. If those stopped it, it could not
+    /// reach the truncation that replaces them.
+    fn find_readable_rows(&mut self, services: &Services) -> Result<(usize, Found), Failure> {
+        let outcome = self.find_rows(services);
+        let is_permanent = matches!(&outcome, Err(Failure::Task(error)) if error.kind == ErrorKind::Fatal);
+        if !is_permanent || !services.settings.keys.is_current() {
+            return outcome;
+        }
+
+        let missing = loaded(self.table.as_ref())?.missing_files(&self.branch)?;
+        let Some(new) = missing.iter().find(|file| !self.missing_files.contains(&file.path)) else { return outcome };
+
+        self.unreported_loss = Some(Loss::MissingFile(new.path.clone()));
+        self.missing_files = missing.into_iter().map(|file| file.path).collect();
+        self.find_rows(services)
+    }
+
     /// Moves the operations that can be committed to the front. Returns their number, and the rows that they need.
     fn find_rows(&mut self, services: &Services) -> Result<(usize, Found), Failure> {
         if !self.buffer.operations.iter().any(plan::is_keyed) {
             return Ok((self.buffer.operations.len(), Found::default()));
         }
         let table = loaded(self.table.as_ref())?;
-        let live = table.live_files(&self.branch)?;
+        let mut live = table.live_files(&self.branch)?;
+        live.data.retain(|live| !self.missing_files.contains(&live.file.path));
         self.index.retain(&live)?;
         let (mut found, departing) = (Found::default(), moves::departing(&self.buffer.operations));
         let awaited = self.buffer.operations.iter().filter_map(moves::awaited);

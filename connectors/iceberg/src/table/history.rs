@@ -36,6 +36,8 @@ pub(super) enum Loss {
     ReplacedColumn(String),
     #[error("it has no key, and an update or a delete has matched none of its rows")]
     UnmatchedRow,
+    #[error("its data file {0} does not exist")]
+    MissingFile(String),
 }
 
 /// The link between a topic and its history.

@@ -24,7 +24,7 @@ use levada_iceberg::{
     catalog::{CatalogConfig, CatalogError, LoadedTable, TableIdent},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock},
     time::Instant,
 };
@@ -77,6 +77,8 @@ pub(super) struct Target {
     pub loaded_keys: Option<LoadedKeys>,
     /// Why a current table has needed a refill since the last report.
     pub unreported_loss: Option<Loss>,
+    /// The paths of the data files that a current table has lost.
+    pub missing_files: BTreeSet<String>,
     pub pending: Option<Pending>,
     /// Whether a load has shown that `REPLACE TABLE` started a new history.
     pub was_replaced: bool,
@@ -134,6 +136,7 @@ impl Target {
             buffer: Buffer::default(),
             loaded_keys: None,
             unreported_loss: None,
+            missing_files: BTreeSet::new(),
             pending: None,
             was_replaced: false,
             index: KeyIndex::new(Arc::clone(&services.pages)),
