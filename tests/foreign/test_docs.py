@@ -106,6 +106,7 @@ def test_tutorial_delivers_changes_and_recovers_the_failed_record(checkout):
     assert blocks(page, "text")[-1] in lines, output
     assert 'violates check constraint "small"' in output, output
     assert "4|sugar|500" in output, output
+    assert "another producer" not in output, output
     assert re.search(r"^public.orders +equal +4 .*^ada@example.com\|PT$", output, re.MULTILINE | re.DOTALL), output
     rows = quick_start_rows(checkout, "id, item, amount::TEXT")
     assert rows == [(1, "tea", "3.00"), (3, "samovar", "180.10"), (4, "sugar", "500.00"), (5, "milk", "1.00")]

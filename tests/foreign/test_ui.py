@@ -478,6 +478,7 @@ def test_users_and_rights_are_shown_to_admins_only(browser, daemons):
     daemon = rights.start_node(daemons, HOSTILE)
     admin, reader = (View(browser, daemon.rest_url, login={"username": name, "password": rights.PASSWORD}) for name in ("boss", "viewer"))
     page = admin.open("users")
+    expect(page.get_by_role("banner")).to_contain_text("Signed in as boss (admin)")
     expect(page.get_by_role("region", name="Kafka users").locator("td")).to_have_text(["alice", "SCRAM-SHA-256, SCRAM-SHA-512"])
     expect(page.get_by_role("region", name="REST users").locator("td")).to_have_text(["boss", "admin", "operator", "operate", "viewer", "read"])
     expect(page.get_by_role("region", name="ACLs").locator("td")).to_have_text([

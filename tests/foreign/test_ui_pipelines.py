@@ -185,6 +185,8 @@ def test_a_database_reaches_parquet_files(lake, empty, shop):
     assert worker.get("/connectors").body == []
 
     views = create(page)
+    expect(page.get_by_label("Advice")).to_contain_text("REPLICA IDENTITY FULL")
+    page.get_by_role("button", name="Got it").click()
     expect(page.locator("tbody td:nth-child(2)")).to_have_text(["Streaming"] * 2, timeout=PATIENCE_MS)
     page.get_by_text("The commands that create these connectors").click()
     expect(page.get_by_label("Commands").locator("pre")).to_have_count(2)
@@ -337,7 +339,7 @@ def test_a_folder_reaches_a_table(empty, node):
     offsets = "/connectors/orders-sink/offsets"
     levada.wait_for(lambda: connect.Connect(empty.url).get(offsets).body["offsets"], 120, "the sink has committed")
     expect(page.get_by_label("Target orders-sink")).to_contain_text("Lag: 0 offsets", timeout=PATIENCE_MS)
-    expect(views).to_be_hidden()
+    expect(views).to_have_count(0)
     with closing(sqlite3.connect(node.directory / "copy.db")) as copy:
         assert [row[1:4] for row in copy.execute("SELECT * FROM orders")] == [(1, "01067", 19.9), (2, "10115", 5)]
 
