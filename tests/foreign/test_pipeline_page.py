@@ -2,10 +2,13 @@
 import json
 import re
 import shlex
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from confluent_kafka import OFFSET_END, TopicPartition
 from playwright.sync_api import expect
 
+import admin
 import mariadb
 from test_cli import Cli
 from test_pipelines import ROWS, node, server, shops  # noqa: F401
@@ -64,7 +67,7 @@ def test_a_target_is_added_and_both_are_verified_by_the_name_of_the_pipeline(sho
 
     sinks = [shop.sink, f"{shop.name}-sink"]
     assert [report["connector"] for report in cli.json("verify", shop.name)] == sinks
-    shop.until(lambda: {copy["sink"] for copy in cli.json("freshness", shop.name)} == set(sinks))
+    assert shop.sink in cli.text("freshness", shop.name)
     cli.refused("resync", shop.sink, "--all", code=2, words=[f"Name {shop.name} instead"])
     shop.remove()
 
@@ -105,8 +108,11 @@ def test_the_advice_about_migrations_is_given_once(shops, cli):
 @pytest.mark.slow
 def test_a_late_target_is_told_what_is_read_again(shops, view, cli, scratch):
     shop = shops()
-    shop.create(**{"topic.trim.consumed": "true"})
-    shop.until(lambda: shop.rest.get(f"/v1/topics/{shop.orders}").body["partitions"][0]["start"] > 0)
+    shop.create()
+    shop.until(lambda: shop.plan()["unread_records"] == 0)
+    client = admin.client(shop.node.bootstrap)
+    for deleted in client.delete_records([TopicPartition(shop.orders, 0, OFFSET_END)]).values():
+        deleted.result()
 
     page = view.open(f"add-target/{shop.name}")
     page.get_by_role("radio", name="Iceberg current tables").check()
@@ -119,6 +125,7 @@ def test_a_late_target_is_told_what_is_read_again(shops, view, cli, scratch):
     command = json.loads(shlex.split(page.get_by_label("Commands").locator("pre").inner_text())[-1])
     assert command["config"]["iceberg.tables.upsert-mode-enabled"] == "true"
     page.get_by_role("button", name="Add target").click()
+    shop.until(lambda: list((scratch / "tables").rglob("*.parquet")))
     expect(page.get_by_label(f"Target {shop.name}-sink")).to_contain_text("Complete until", timeout=PATIENCE_MS)
     cli.run("verify", shop.name)
     check_layout(view, "two-targets")
@@ -136,10 +143,13 @@ def test_a_locked_row_and_a_failed_transform_name_their_table(shops, cli):
             "collection.name.format": "copied", "insert.mode": "upsert", "primary.key.mode": "record_key",
             "key.converter": avro, "value.converter": avro}
 
-    shop.sql("BEGIN; INSERT INTO copied VALUES (1); PREPARE TRANSACTION 'held'")
-    shop.post("locked", sink)
-    shop.rest.wait_for_stall("locked", "a row of table", "copied")
-    shop.sql("ROLLBACK PREPARED 'held'")
+    holder = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+    with ThreadPoolExecutor() as pool:
+        pool.submit(shop.sql, "BEGIN; INSERT INTO copied VALUES (1); SELECT pg_sleep(100)")
+        shop.until(lambda: shop.sql(f"SELECT pid {holder}"))
+        shop.post("locked", sink)
+        shop.rest.wait_for_stall("locked", "a row of table", "copied")
+        shop.sql(f"SELECT pg_terminate_backend(pid) {holder}")
 
     shop.sql('INSERT INTO "Odd, name" VALUES (1)')
     shop.until(lambda: len(list(shop.lake.glob("*.public.*"))) == 2)

@@ -27,7 +27,7 @@ ROWS = [(1, "a@x"), (2, "b@x")]
 
 @pytest.fixture(scope="module")
 def server():
-    with postgres.temporary_server(fsync="off", max_replication_slots=20, max_wal_senders=20, max_prepared_transactions=1) as server:
+    with postgres.temporary_server(fsync="off", max_replication_slots=20, max_wal_senders=20) as server:
         yield server
 
 

@@ -199,7 +199,8 @@ def test_a_database_reaches_parquet_files(lake, empty, shop):
     shop.sql("""DELETE FROM orders WHERE number = 3; UPDATE orders SET total = 6 WHERE number = 2;
                 UPDATE visits SET page = 'paid' WHERE page = 'cart'""")
     wait_for_rows(views, [("home",), ("home",), ("paid",)], "visits")
-    check_layout(empty, "first-files", height=800)
+    expect(page.locator("p.lead")).to_contain_text("complete until", timeout=PATIENCE_MS)
+    check_layout(empty, "first-files", height=850)
 
     page.get_by_role("link", name="shop-sink").click()
     wait_for_rows(views_of(page), [(1, Decimal("19.90"), None), (2, Decimal(6), "gift")], "orders")

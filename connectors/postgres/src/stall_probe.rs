@@ -80,12 +80,13 @@ async fn probe(target: &ProbeTarget) -> Option<String> {
         let sql = Sql::connect_with(&target.dialer, &target.credentials, None, LEVADA, "").await?;
 
         // The wait for a row is one for a transaction. The row is in a table that both sessions have written or locked.
+        // A prepared transaction has no process, and blocks as number 0.
         let query = format!(
             "SELECT array_to_string(pg_blocking_pids({pid}), ', '), \
              (SELECT string_agg(DISTINCT relation::regclass::text, ', ') FROM pg_locks WHERE pid = {pid} AND NOT granted), \
              (SELECT string_agg(DISTINCT c.oid::regclass::text, ' or ') FROM pg_locks own \
              JOIN pg_locks other USING (relation) JOIN pg_class c ON c.oid = own.relation AND c.relkind = 'r' \
-             WHERE own.pid = {pid} AND other.pid = ANY (pg_blocking_pids({pid})) \
+             WHERE own.pid = {pid} AND coalesce(other.pid, 0) = ANY (pg_blocking_pids({pid})) \
              AND own.mode <> 'AccessShareLock' AND other.mode <> 'AccessShareLock')"
         );
         sql.row("the session's waits can't be inspected", &query).await

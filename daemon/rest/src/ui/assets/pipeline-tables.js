@@ -11,7 +11,7 @@ const label = name => state(words(name), KINDS[name]);
 const stateOf = one => one.user_action ?? one.state;
 
 const COUNTS = "Changes are the records sent since the source last started, including the rows of a snapshot.";
-const TIMES = " A table is complete until a time if each target with a preset has all of its earlier changes.";
+const TIMES = " “Complete until” covers every target with a preset.";
 
 /** One sentence that says up to when the targets have the data. It is empty if that is known of no table. */
 export function completeness({ tables, sinks }) {
@@ -22,7 +22,11 @@ export function completeness({ tables, sinks }) {
 
   const oldest = complete.reduce((a, b) => a.current_as_of_ms <= b.current_as_of_ms ? a : b);
   const known = sinks.filter(sink => sink.current_as_of_ms).map(sink => sink.name);
-  const where = known.length > 0 && known.length < sinks.length ? ` in ${known.join(", ")}` : "";
+
+  // The list lacks a table that is selected, and that the source cannot capture.
+  if (!known.length) return "Not every selected table is known to be complete.";
+
+  const where = known.length < sinks.length ? ` in ${known.join(", ")}` : "";
   const subject = read.length === 1 ? "The table is" : `All ${counted(read.length, "table")} are`;
   return `${subject} complete${where} until ${clock(oldest.current_as_of_ms)}, ${duration(oldest.age_ms)} ago.`;
 }
