@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 const KIND: &str = "levada.table-kind";
 const CURRENT: &str = "current";
 
-/// Every query reads all position deletes, and one of those costs it as much as many rows.
-const DEFAULT_DELETED_PERCENT: &str = "5";
+/// With more position deletes, a query of a few columns takes DuckDB over twice as long as without any.
+const DEFAULT_DELETED_PERCENT: &str = "2";
 
 /// Completes the properties of a new current table.
 pub(crate) fn add_properties(properties: &mut BTreeMap<String, String>) {
