@@ -11,6 +11,7 @@ import platform
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import age  # noqa: E402
 import checkpoints  # noqa: E402
 import clients  # noqa: E402
 import cold  # noqa: E402
@@ -53,7 +54,7 @@ SECTIONS = {"pipeline": pipeline, "scaling": scaling, "sessions": sessions, "rec
             "java": java_source, "python": python_source, "tls": tls, "cluster": three_nodes, "streams": streams,
             "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch,
             "mysql": mysql_source, "tables": many_tables, "tiered": tiered, "checkpoints": checkpoints, "mirror": subscription,
-            "rekey": rekey, "shapes": shapes, "verify-costs": verify_costs}
+            "rekey": rekey, "shapes": shapes, "verify-costs": verify_costs, "age": age}
 
 
 def main():
@@ -64,7 +65,7 @@ def main():
     parser.add_argument("--records", type=int, default=1_000_000, help="1 KiB records of the clients, tls and fetch sections")
     parser.add_argument("--copied", type=int, default=300_000, help="1 KiB records of the cluster section, and five times as many of 100 bytes")
     parser.add_argument("--tiered", type=int, default=500_000, help="1 KiB records of each topic of the tiered and checkpoints sections")
-    parser.add_argument("--rows", type=int, default=1_000_000, help="rows of the PostgreSQL and MySQL snapshots")
+    parser.add_argument("--rows", type=int, default=1_000_000, help="rows of the PostgreSQL and MySQL snapshots, and of the age section")
     parser.add_argument("--events", type=int, default=300_000, help="changes of their catch-up")
     parser.add_argument("--upserts", type=int, default=200_000, help="rows that PostgreSQL's sink writes")
     parser.add_argument("--tables", type=int, default=1000, help="small tables of the tables and mirror sections")
@@ -89,6 +90,9 @@ def main():
     parser.add_argument("--shapes", nargs="+", choices=list(shapes.SHAPES), default=list(shapes.SHAPES), help="rows of the shapes section")
     parser.add_argument("--shape-size", type=float, default=1.0, help="factor for its numbers of tables, rows and seconds")
     parser.add_argument("--shape-databases", nargs="+", choices=shapes.DATABASES, default=shapes.DATABASES, help="its databases")
+    parser.add_argument("--age-parts", nargs="+", choices=age.PARTS, default=age.PARTS, help="parts of the age section")
+    parser.add_argument("--ages", nargs="+", type=int, default=[300, 3000], help="commits after which it measures the targets")
+    parser.add_argument("--age-keys", nargs="+", type=int, default=[1_000_000, 20_000_000], help="keys for which it measures memory")
     parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave out the peers, and the last release in the shapes section")
     options = parser.parse_args()
     profile = levada.BINARY.parent.name

@@ -83,7 +83,7 @@ def with_pyiceberg(warehouse, table, filters):
 
 
 @functools.cache
-def _duckdb():
+def duckdb_process():
     environment = {**os.environ, "PYTHONPATH": str(levada.TOOLS / "duckdb-iceberg")}
     script = pathlib.Path(__file__).with_name("iceberg") / "duckdb_reader.py"
     return subprocess.Popen([sys.executable, script], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
@@ -100,7 +100,7 @@ def duckdb_query(warehouse, table, query):
         statements.append(f"ATTACH '' AS lake (TYPE iceberg, ENDPOINT '{warehouse.uri}', AUTHORIZATION_TYPE 'none', "
                           "ACCESS_DELEGATION_MODE 'none')")
         source = f"lake.{table}"
-    process = _duckdb()
+    process = duckdb_process()
     process.stdin.write(json.dumps([*statements, query.replace("{table}", source)]).encode() + b"\n")
     process.stdin.flush()
     try:
@@ -108,7 +108,7 @@ def duckdb_query(warehouse, table, query):
     except BaseException:
         # The next test would get this query's result.
         process.kill()
-        _duckdb.cache_clear()
+        duckdb_process.cache_clear()
         raise
     assert b"error" not in (result.schema.metadata or {}), result.schema.metadata[b"error"].decode()
     return result

@@ -1,0 +1,249 @@
+"""What grows with a pipeline's age in files, a history and current tables, and what the first read of each costs."""
+import argparse
+import collections
+import contextlib
+import pathlib
+import random
+import subprocess
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from lake_costs import INTERVAL, KEPT_SNAPSHOTS, bucket_sink, create, iceberg_sink
+from measure import connect, cpu_seconds, daemon, figure, fresh, levada
+from verify import TABLE as WIDE_TABLE
+
+# isort: split
+import iceberg_servers
+import postgres
+from iceberg_readers import Warehouse, duckdb_process, duckdb_query
+
+PARTS = ["read", "directory", "bucket", "memory"]
+TARGETS = ["files", "history", "current"]
+TOPIC = "bench.public.items"
+NARROW_TABLE = """CREATE TABLE items AS SELECT n::bigint AS id, n % 1000 AS qty FROM generate_series(1, {rows}) n;
+                  ALTER TABLE items ADD PRIMARY KEY (id); ANALYZE items"""
+QUERY = "SELECT count(*), sum(qty), sum(price), max(note) FROM "
+UPDATES_PER_COMMIT = 100
+# A process's CPU time has a resolution of 10 ms, so a query is repeated until it has used this much.
+QUERY_CPU_SECONDS = 0.5
+TIMEOUT_SECONDS = 3600
+# A table also keeps all snapshots of the last minute. These properties leave those of one commit a minute.
+RETENTION = {"iceberg.tables.auto-create-props.history.expire.max-snapshot-age-ms": "1",
+             "iceberg.tables.auto-create-props.history.expire.min-snapshots-to-keep": str(KEPT_SNAPSHOTS)}
+
+
+class Store:
+    """A directory or, with a `url`, a bucket. Each target has a folder in it."""
+
+    def __init__(self, url: str | None = None) -> None:
+        self.url = url
+        self.root = f"s3://{iceberg_servers.BUCKET}" if url else str(fresh("age-lake"))
+
+    def warehouse(self, target: str) -> Warehouse:
+        return Warehouse(f"{self.root}/{target}", s3=self.url)
+
+    def sink(self, target: str, interval_ms: int) -> dict[str, str]:
+        if target != "files":
+            upserts = {"iceberg.tables.upsert-mode-enabled": str(target == "current").lower()}
+            return iceberg_sink(self.warehouse(target), interval_ms) | RETENTION | upserts
+
+        place = bucket_sink(target, self.url) if self.url else {"connector.class": "DirectorySink", "path": self.root}
+        return place | {"preset": "changes", "topics.regex": "bench[.].*", "topics.dir": target,
+                        "rotate.schedule.interval.ms": str(interval_ms)}
+
+    def sizes(self, target: str) -> list[int]:
+        if self.url:
+            listing = iceberg_servers.s3_client(self.url).get_paginator("list_objects_v2")
+            return list(listing.paginate(Bucket=iceberg_servers.BUCKET, Prefix=target).search("Contents[].Size"))
+
+        sizes = []
+        for path in pathlib.Path(self.root, target).rglob("*"):
+            # Maintenance may still be deleting files.
+            with contextlib.suppress(FileNotFoundError):
+                if path.is_file():
+                    sizes.append(path.stat().st_size)
+        return sizes
+
+
+class Pipeline:
+    """A source of the table `items`, and sinks that are named after their targets."""
+
+    def __init__(self, node: Any, server: Any, rows: int, targets: list[str]) -> None:
+        self.node = node
+        self.server = server
+        self.rows = rows
+        self.worker = connect.Connect(node.rest_url)
+        self.offsets = dict.fromkeys(targets, 0)
+        self.dice = random.Random(1)
+
+    def committed(self, target: str) -> int:
+        offsets = self.worker.get(f"/connectors/{target}/offsets").body.get("offsets")
+        return int(offsets[0]["offset"]["kafka_offset"]) if offsets else 0
+
+    def wait_for_records(self, count: int) -> None:
+        began = time.monotonic()
+        for target, before in self.offsets.items():
+            while (offset := self.committed(target)) < before + count:
+                waited = time.monotonic() - began
+                assert waited < TIMEOUT_SECONDS, self.node.log_tail()
+                time.sleep(min(0.005 + waited / 10, 0.5))
+            self.offsets[target] = offset
+
+    def update(self, count: int = UPDATES_PER_COMMIT) -> None:
+        """Updates random rows in one transaction, and waits until each sink has committed them."""
+        ids = self.dice.sample(range(1, self.rows + 1), count)
+        self.server.sql(f"UPDATE items SET qty = qty + 1 WHERE id = ANY (ARRAY{ids})")
+        self.wait_for_records(count)
+
+    def run(self, *words: str) -> None:
+        done = subprocess.run([levada.BINARY, *words, "--url", self.node.rest_url], capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+
+@contextlib.contextmanager
+def database(definition: str, rows: int) -> Iterator[Any]:
+    with postgres.temporary_server(autovacuum="off") as server:
+        server.sql(definition.format(rows=rows))
+        yield server
+
+
+@contextlib.contextmanager
+def loaded(server: Any, rows: int, sinks: dict[str, dict[str, str]]) -> Iterator[Pipeline]:
+    """Yields a new node's pipeline once its sinks have all rows."""
+    node = daemon("age-levada")
+    try:
+        pipeline = Pipeline(node, server, rows, list(sinks))
+        for name, config in sinks.items():
+            create(pipeline.worker, name, config)
+        create(pipeline.worker, "bench", {
+            "connector.class": "PostgresSource", "preset": "changes", "topic.prefix": "bench", "commit.interval.ms": "0",
+            "database.hostname": "127.0.0.1", "database.port": str(server.port), "database.user": "postgres",
+            "database.dbname": "postgres"})
+
+        pipeline.wait_for_records(rows)
+        yield pipeline
+    finally:
+        node.stop()
+        server.sql("""SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots;
+                      SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots""")
+
+
+def first_reads(server: Any, rows: int) -> None:
+    seconds = {}
+    for target in TARGETS:
+        with loaded(server, rows, {target: Store().sink(target, 3000)}) as pipeline:
+            seconds[target] = cpu_seconds(pipeline.node.pid)
+            figure("age", what="first read", target=target, rows=rows, cpu_s=seconds[target],
+                   peak_mb=pipeline.node.peak_memory_mb())
+    figure("age", what="first read", target="current", times_history=seconds["current"] / seconds["history"], aim=1.3)
+
+
+def query_cpu_seconds(pipeline: Pipeline, store: Store, target: str) -> float:
+    """Files and a history need their view, so its script counts too."""
+    query = QUERY + "{table}"
+    if target != "current":
+        query = pipeline.worker.get(f"/v1/connectors/{target}/sql").body["sql"] + QUERY + "items"
+    expected = pipeline.server.sql(QUERY + "items")
+
+    duckdb_query(store.warehouse(target), TOPIC, "SELECT 1")
+    before = cpu_seconds(duckdb_process().pid)
+    runs = 0
+    while (used := float(cpu_seconds(duckdb_process().pid) - before)) < QUERY_CPU_SECONDS:
+        (row,) = duckdb_query(store.warehouse(target), TOPIC, query).to_pylist()
+        assert "|".join(map(str, row.values())) == expected, (target, row, expected)
+        runs += 1
+    return used / runs
+
+
+def costs(pipeline: Pipeline, store: Store, requests: collections.Counter[str]) -> dict[str, dict[str, float]]:
+    """Measures each target. The restart includes the first commit after it."""
+    found = {}
+    for target in TARGETS:
+        query_cpu_s = query_cpu_seconds(pipeline, store, target)
+        sizes = store.sizes(target)
+        found[target] = {"query_cpu_s": query_cpu_s, "objects": len(sizes), "stored_mb": sum(sizes) / 1e6}
+        if target != "files":
+            found[target]["snapshots"] = len(store.warehouse(target).load(TOPIC).snapshots())
+
+        requests.clear()
+        before = cpu_seconds(pipeline.node.pid)
+        pipeline.run("verify", target)
+        found[target]["verify_cpu_s"] = cpu_seconds(pipeline.node.pid) - before
+        if store.url:
+            found[target]["verify_requests"] = requests[target]
+
+    pipeline.node.stop()
+    requests.clear()
+    pipeline.node.start()
+    pipeline.update()
+    if store.url:
+        for target in TARGETS:
+            found[target]["restart_requests"] = requests[target]
+    return found
+
+
+def age(server: Any, rows: int, ages: list[int], store: Store, requests: collections.Counter[str]) -> None:
+    place = "bucket" if store.url else "directory"
+    with loaded(server, rows, {target: store.sink(target, 3000) for target in TARGETS}) as pipeline:
+        when_fresh = {}
+        for target in TARGETS:
+            pipeline.run("freshness", target, "--until", "now", "--wait", "300s")
+            pipeline.offsets[target] = pipeline.committed(target)
+            when_fresh[target] = query_cpu_seconds(pipeline, store, target)
+            figure("age", store=place, target=target, rows=rows, commits=0, query_cpu_s=when_fresh[target])
+
+            # From now on, each transaction becomes one commit or one file.
+            keys = {"flush.size": str(UPDATES_PER_COMMIT)} if target == "files" else {INTERVAL: "0"}
+            assert pipeline.worker.call("PATCH", f"/connectors/{target}/config", keys).status == 200
+
+        done = 0
+        for commits in sorted(ages):
+            for _ in range(done, commits):
+                pipeline.update()
+
+            for target, found in costs(pipeline, store, requests).items():
+                figure("age", store=place, target=target, rows=rows, commits=commits,
+                       query_times_fresh=found["query_cpu_s"] / when_fresh[target], **found)
+            done = commits + 1
+
+
+def age_in_bucket(server: Any, rows: int, ages: list[int]) -> None:
+    requests: collections.Counter[str] = collections.Counter()
+
+    def count(request: iceberg_servers.Request) -> Any:
+        # A deletion of several objects names them in its body.
+        names = request.path + (request.body.decode() if request.method == "POST" else "")
+        requests.update(target for target in TARGETS if target in names)
+        return request.forward()
+
+    with iceberg_servers.moto(fresh("age-store")) as upstream, iceberg_servers.proxy(upstream, count) as url:
+        age(server, rows, ages, Store(url), requests)
+
+
+def memory(keys: int) -> None:
+    """The node's peak in the first read, and in an update after a restart, which rebuilds the index of the keys."""
+    sinks = {"current": Store().sink("current", 10_000)}
+    with database(NARROW_TABLE, keys) as server, loaded(server, keys, sinks) as pipeline:
+        first_read_mb = pipeline.node.peak_memory_mb()
+
+        pipeline.node.restart()
+        pipeline.update(min(keys, 10_000))
+        figure("age", what="memory", target="current", keys=keys, first_read_peak_mb=first_read_mb,
+               restart_peak_mb=pipeline.node.peak_memory_mb(), aim_mb=400)
+
+
+def main(options: argparse.Namespace) -> None:
+    parts = set(options.age_parts)
+    if parts - {"memory"}:
+        with database(WIDE_TABLE, options.rows) as server:
+            if "read" in parts:
+                first_reads(server, options.rows)
+            if "directory" in parts:
+                age(server, options.rows, options.ages, Store(), collections.Counter())
+            if "bucket" in parts:
+                age_in_bucket(server, options.rows, options.ages)
+
+    if "memory" in parts:
+        for keys in options.age_keys:
+            memory(keys)
