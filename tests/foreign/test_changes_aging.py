@@ -96,7 +96,8 @@ def test_a_new_sink_has_a_gap_only_where_records_expired_unread(daemons: Any, pg
         expire(pipe.daemon, f"shop.copy.{table}")
 
     manual = {"resync.automatic": "false"}
-    create(pipe.daemon, files=FILES | manual | {"path": "out"}, tables=WAREHOUSE | manual)
+    for sink, config in [("files", FILES | {"path": "out"}), ("tables", WAREHOUSE)]:
+        assert pipe.worker.create(sink, config | manual).headers["Levada-Finding"].startswith("late_sink")
     eventually(lambda: (topics("files"), topics("tables")), (2, 2), pipe.worker)
 
     pg.sql("DELETE FROM copy.t WHERE id = 1")

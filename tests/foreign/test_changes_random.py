@@ -1,6 +1,6 @@
-"""A directory or a bucket stays right through seeded migrations, crashes and operations.
+"""Files and current tables, in a directory or a bucket, stay right through seeded migrations, crashes and operations.
 
-After each step, the test waits only until the sink is HEALTHY and says that it is complete. The files must then give
+After each step, the test waits only until the sinks are HEALTHY and say that they are complete. Both must then give
 the rows at once. While it waits, it queries the files, which must not lack a row. Each step says how many rows it may
 cause to be written again, and whether a truncation may precede them. `LEVADA_TEST_SEED` selects another long run.
 
@@ -26,13 +26,15 @@ import connect
 import levada
 import postgres
 from change_files import QUERY, download, eventually
+from iceberg_readers import Warehouse, duckdb_query
 from random_tables import KEYS, RandomTable
 from test_changes import FILES, database, pg, source  # noqa: F401
 from test_changes_repairs import RETENTION, expire
 from test_data_health import health, problems
+from test_mirror_failover import servers  # noqa: F401
 from test_restore import Site, checked, cli, site  # noqa: F401
 from test_s3 import bucket, store  # noqa: F401
-from view_oracle import Lake
+from view_oracle import ADDED_COLUMNS, CURRENT, Lake
 
 TABLES = ["a", "b", "c"]
 PARTITIONED = "c"
@@ -49,6 +51,7 @@ class Directory:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.keys = {"path": "lake"}
+        self.warehouse = Warehouse(str(path.with_name("current")))
 
     def copy_to(self, directory: Path) -> None:
         for file in self.path.glob("*/*.parquet"):
@@ -65,6 +68,8 @@ class Bucket:
         self.name = name
         self.keys = {"connector.class": "S3Sink", "s3.bucket.name": name, "store.url": client.meta.endpoint_url,
                      "aws.access.key.id": "key", "aws.secret.access.key": "secret"}
+        client.create_bucket(Bucket=f"{name}-current")
+        self.warehouse = Warehouse(f"s3://{name}-current/tables", s3=client.meta.endpoint_url)
 
     def copy_to(self, directory: Path) -> None:
         download(self.client, self.name, directory)
@@ -85,6 +90,8 @@ class Run:
         self.dice = random.Random(seed)
         self.serial = 100
         self.sink = "lake"
+        self.current = "current"
+        self.warehouse = target.warehouse
         self.excluded = "a.hidden"
         self.published: dict[str, list[Any]] = {table: [] for table in TABLES}
         self.queries: dict[str, str] = {}
@@ -115,6 +122,7 @@ class Run:
         config = source(database, **{"column.exclude.list": f"public.{self.excluded}", "database.user": "capture"})
         assert self.rest.create("shop", config).status == 201
         self.create_sink(self.sink)
+        self.create_current_sink()
 
     def use(self, node: levada.Daemon) -> None:
         (node.directory / "lake").symlink_to(self.site.directory / "lake")
@@ -123,6 +131,10 @@ class Run:
 
     def create_sink(self, name: str) -> None:
         response = self.rest.create(name, FILES | self.target.keys)
+        assert response.status == 201, response
+
+    def create_current_sink(self) -> None:
+        response = self.rest.create(self.current, CURRENT | self.warehouse.sink_keys())
         assert response.status == 201, response
 
     def number(self) -> int:
@@ -157,15 +169,18 @@ class Run:
             self.allow_truncation(table)
 
     def is_complete(self, since_ms: float) -> bool:
-        response = self.rest.get(f"/v1/connectors/{self.sink}/freshness")
+        return all(self.is_sink_complete(sink, since_ms) for sink in (self.current, self.sink))
+
+    def is_sink_complete(self, sink: str, since_ms: float) -> bool:
+        response = self.rest.get(f"/v1/connectors/{sink}/freshness")
         if response.status != 200 or len(response.body) != len(TABLES):
             return False
         if any((table["current_as_of_ms"] or 0) < since_ms for table in response.body):
             return False
-        return health(self.rest, self.sink).get("health") == "HEALTHY"
+        return health(self.rest, sink).get("health") == "HEALTHY"
 
-    def run_remedies(self) -> None:
-        found = health(self.rest, self.sink)
+    def run_remedies(self, sink: str) -> None:
+        found = health(self.rest, sink)
         for problem in found["problems"][:len(found["causes"])]:
             for remedy in problem["diagnostic"]["remedies"][:1]:
                 print("running", remedy["action"]["command"])
@@ -182,7 +197,8 @@ class Run:
 
             self.check_readable()
             if may_ask:
-                self.run_remedies()
+                self.run_remedies(self.sink)
+                self.run_remedies(self.current)
             return False
 
         since_ms = time.time() * 1000
@@ -190,8 +206,9 @@ class Run:
 
         for table in TABLES:
             with self.reader() as sql:
-                self.check_rows(sql, table)
+                self.check_rows(sql.sql(self.queries[table]), table)
                 self.check_history(sql, table)
+            self.check_current_table(table)
             self.checked_ids[table] = self.ids(table)
 
     def copy_files(self) -> None:
@@ -233,14 +250,18 @@ class Run:
                 query = finding["diagnostic"]["remedies"][-1]["action"]["sql"]
         return query
 
-    def check_rows(self, sql: Any, table: str) -> None:
-        rows = sql.sql(self.queries[table])
+    def check_rows(self, rows: Any, table: str) -> None:
         columns = self.columns(table)
         assert sorted(rows.columns) == sorted(columns)
 
         text = f"concat_ws('|', {', '.join(columns)})"
         expected = self.database.sql(f"SELECT {text} FROM {table}").splitlines()
         assert sorted(row[0] for row in rows.select(text).fetchall()) == sorted(expected), table
+
+    def check_current_table(self, table: str) -> None:
+        rows = duckdb_query(self.warehouse, f"shop.public.{table}", "FROM {table}")
+        with self.reader() as sql:
+            self.check_rows(sql.from_arrow(rows.drop_columns(ADDED_COLUMNS)), table)
 
     def check_history(self, sql: Any, table: str) -> None:
         changes = sql.sql(f"SELECT __offset, __op, id, v FROM 'shop.public.{table}/*.parquet' ORDER BY 1").fetchall()
@@ -381,6 +402,17 @@ class Run:
         self.create_sink(self.sink)
         self.check(may_ask=True)
 
+    def add_late_target(self, table: str) -> None:
+        """New current tables take the place of the others. Earlier steps may have trimmed any topic."""
+        self.rest.delete(self.current)
+        expire(self.node, f"shop.public.{table}")
+        for each in TABLES:
+            self.allow_rows(each)
+
+        self.current = f"current{self.number()}"
+        self.warehouse = Warehouse(f"{self.target.warehouse.location}-{self.current}", s3=self.warehouse.s3)
+        self.create_current_sink()
+
     def add_second_sink(self, _: str) -> None:
         assert self.rest.create("second", FILES | self.target.keys).status == 400
 
@@ -417,10 +449,14 @@ class Run:
         successor = self.site.node()
         self.site.restore(successor, "--takeover", "--checkpoint", number)
         self.use(successor)
-        for command in re.findall(r"`levada (connectors config [^`]*)`", checked(successor)):
-            cli(successor, *command.split())
-        cli(successor, "backup", "resume")
+        resume_restored(successor)
         self.check(may_ask=True)
+
+
+def resume_restored(node: levada.Daemon) -> None:
+    for command in re.findall(r"`levada (connectors config [^`]*)`", checked(node)):
+        cli(node, *command.split())
+    cli(node, "backup", "resume")
 
 
 Step = Callable[[Run, str], None]
@@ -429,7 +465,7 @@ ALL: list[Step] = [
     Run.kill_during_repair, Run.delete_topic, Run.recreate_sink, Run.add_second_sink, Run.move_files,
     Run.add_second_node, Run.restore, Run.change_column_list, Run.pause_beyond_retention,
     Run.migrate_harmlessly, Run.compact, Run.widen_column, Run.create_partition, Run.attach_partition,
-    Run.truncate_partition, Run.rotate_partitions, Run.switch_over, Run.reject_source,
+    Run.truncate_partition, Run.rotate_partitions, Run.switch_over, Run.reject_source, Run.add_late_target,
 ]
 SHORT: list[Step] = [Run.convert_column, Run.pause_beyond_retention]
 SLOW = [pytest.mark.slow, pytest.mark.timeout(3600)]
@@ -460,6 +496,16 @@ def test_complete_files_give_the_rows_and_keep_their_history(
         if index >= unchecked:
             run.check()
             run.check_rows_written_again()
+
+
+def create_tables(server: Any, dice: random.Random) -> list[RandomTable]:
+    is_postgres = isinstance(server, postgres.Server)
+    server.sql("CREATE SCHEMA IF NOT EXISTS copy" if is_postgres else "SET GLOBAL time_zone = '+00:00'")
+
+    tables = [RandomTable(f"t{index}", key, is_postgres, dice) for index, key in enumerate(KEYS)]
+    for table in tables:
+        server.sql("; ".join(table.create()))
+    return tables
 
 
 def migrate_while_running(lake: Lake, tables: list[RandomTable]) -> None:
@@ -507,18 +553,77 @@ def test_views_equal_tables_with_random_keys_and_types(
     daemons: Any, database: Any, rounds: list[Round], seed: int,  # noqa: F811
 ) -> None:
     dice = random.Random(seed)
-    is_postgres = isinstance(database, postgres.Server)
-    if not is_postgres:
-        database.sql("SET GLOBAL time_zone = '+00:00'")
+    tables = create_tables(database, dice)
+    run_rounds(Lake(daemons([RETENTION]), database), tables, rounds, dice)
 
-    tables = [RandomTable(f"t{index}", key, is_postgres, dice) for index, key in enumerate(KEYS)]
-    for table in tables:
-        database.sql("; ".join(table.create()))
-    lake = Lake(daemons([RETENTION]), database)
+
+def run_rounds(lake: Lake, tables: list[RandomTable], rounds: list[Round], dice: random.Random) -> None:
+    lake.add("current", CURRENT)
     lake.wait()
 
     for step in dice.sample(rounds, len(rounds)):
-        print(f"seed {seed}: {step.__name__}", flush=True)
+        print(step.__name__, flush=True)
         step(lake, dice.sample(tables, len(tables)))
         lake.check(*(table.name for table in tables))
-    lake.run("verify", "lake")
+
+    for sink in lake.sinks:
+        lake.run("verify", sink)
+
+
+def write(lake: Lake, tables: list[RandomTable]) -> None:
+    for table in tables:
+        lake.database.sql("; ".join(table.write()))
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1800)
+def test_random_tables_survive_a_switchover_and_a_restore(site: Site, pg: postgres.Server) -> None:  # noqa: F811
+    def switch_over(lake: Lake, tables: list[RandomTable]) -> None:
+        pg.switch_over("; ".join(statement for table in tables for statement in table.write()))
+
+        # After a lost slot, a table without a key waits for a user.
+        levada.wait_for(lambda: problems(lake.rest, "current", "needs_resync"), 240, lake.why)
+        lake.run("resync", "shop", *(table.table for table in tables if table.key in ("nullable", "none")), "--yes")
+
+    def restore(lake: Lake, tables: list[RandomTable]) -> None:
+        number = cli(lake.node, "backup", "create", "-o", "name").strip()
+        write(lake, tables)
+        lake.wait()
+        lake.node.kill9()
+
+        shutil.rmtree(lake.node.data_dir)
+        site.restore(lake.node, "--takeover", "--checkpoint", number)
+        resume_restored(lake.node.start())
+        write(lake, tables)
+
+    dice = random.Random(SEED)
+    tables = create_tables(pg, dice)
+    run_rounds(Lake(site.node().start(), pg), tables, [switch_over, restore], dice)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1800)
+def test_random_tables_are_captured_from_a_standby(daemons: Any, servers: Any) -> None:  # noqa: F811
+    def has_slot() -> bool:
+        primary.sql("SELECT pg_log_standby_snapshot()")
+        return standby.sql("SELECT count(confirmed_flush_lsn) FROM pg_replication_slots") != "0"
+
+    def add_late_target(lake: Lake, tables: list[RandomTable]) -> None:
+        for table in tables:
+            expire(lake.node, f"shop.{table.table}")
+        lake.add("late", FILES | {"path": "late"})
+
+    primary, standby = servers
+    dice = random.Random(SEED)
+    tables = create_tables(primary, dice)
+
+    # A source cannot change a standby, so the primary's administrator prepares the tables.
+    for table in tables:
+        primary.sql(f"{table.alter} REPLICA IDENTITY FULL")
+    primary.sql("CREATE PUBLICATION shop FOR TABLES IN SCHEMA copy")
+    levada.wait_for(lambda: standby.sql("SELECT pubname FROM pg_publication"), 60, "the standby has the publication")
+
+    keys = {"database.port": str(standby.port), "publication.name": "shop", "schema.include.list": "copy"}
+    lake = Lake(daemons([RETENTION]), primary, **keys)
+    levada.wait_for(has_slot, 120, lake.why)
+    run_rounds(lake, tables, [migrate_while_running, migrate_after_crash, add_late_target], dice)

@@ -404,7 +404,8 @@ def test_a_bucket_reaches_a_bucket(empty, tmp_path):
 
 
 @pytest.mark.slow
-def test_mariadb_reaches_an_iceberg_history(empty, tmp_path, request):
+@pytest.mark.parametrize("target", ["history", "current tables"])
+def test_mariadb_reaches_iceberg(empty, tmp_path, request, target):
     server = mariadb.Server(tmp_path / "mariadb", "--log-bin=binlog", "--binlog-format=ROW", "--server-id=1",
                             "--binlog-row-metadata=FULL")
     request.addfinalizer(server.stop)
@@ -416,13 +417,14 @@ def test_mariadb_reaches_an_iceberg_history(empty, tmp_path, request):
     fill(page, {"Pipeline name": "shop", "Host": "127.0.0.1", "Port": server.port, "User": "root"})
     continue_to(page, "Tables")
     continue_to(page, "Target")
-    page.get_by_role("radio", name="Iceberg").check()
+    page.get_by_role("radio", name=f"Iceberg {target}").check()
     fill(page, {"Warehouse": tmp_path / "history"})
     check_layout(empty, "iceberg")
     continue_to(page, "Review")
 
     views = create(page)
     expect(views).to_contain_text(re.compile('VIEW "items" AS.*iceberg_scan', re.DOTALL), timeout=PATIENCE_MS)
+    assert ("QUALIFY" in views.text_content()) == (target == "history")
 
     def rows():
         return duckdb_query(Warehouse(str(tmp_path / "history")), "", views.text_content() + "FROM items").to_pylist()
