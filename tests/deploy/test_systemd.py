@@ -50,7 +50,7 @@ def rows_in_files(guest, directory, user):
     copy = SHARE / "lake"
     recreate(copy)
     copy.chmod(0o777)
-    views = guest.run(f"cp -r {directory}/lake/. /share/lake; levada pipelines sql shop", user=user)
+    views = guest.run(f"cp -r {directory}/lake/. /share/lake; levada pipelines sql shop --sink lake", user=user)
 
     (query,) = blocks("README.md", "sql")
     with duckdb.connect() as session:

@@ -1,6 +1,6 @@
 """The manual works as written: the shell blocks of the README and the tutorial run, and every relative link has a target.
 
-The blocks run unchanged except for their port numbers, which are replaced by free ones, and a timer in the tutorial's
+The blocks run unchanged except for their port numbers, which are replaced by free ones, and the timers in the tutorial's
 quick start. test_guides.py runs the configurations of the guides."""
 import contextlib
 import decimal
@@ -16,6 +16,7 @@ import duckdb
 import pytest
 
 import levada
+from iceberg_readers import Warehouse, duckdb_query
 
 KAFKA_PORT, REST_PORT, POSTGRES_PORT = "9092", "8083", "5544"
 FURTHER_NODES_PORTS = ("9093", "9094", "19092", "8084", "8085", "18083")
@@ -100,6 +101,7 @@ def test_tutorial_delivers_changes_and_recovers_the_failed_record(checkout):
     page = "docs/getting-started.md"
     # The test above waits for the default interval.
     start = quick_start().replace('"path": "lake"', '"path": "lake", "rotate.schedule.interval.ms": "1000"')
+    start = start.replace('warehouse": "current"', 'warehouse": "current", "iceberg.control.commit.interval-ms": "200"')
     output = run_in_one_shell(start + "".join(blocks(page, "sh")), checkout)
     lines = "\n".join(line.rstrip() for line in output.splitlines())
     assert output.count('"op":"r"') == 3, output
@@ -110,6 +112,10 @@ def test_tutorial_delivers_changes_and_recovers_the_failed_record(checkout):
     assert re.search(r"^public.orders +equal +4 .*^ada@example.com\|PT$", output, re.MULTILINE | re.DOTALL), output
     rows = quick_start_rows(checkout, "id, item, amount::TEXT")
     assert rows == [(1, "tea", "3.00"), (3, "samovar", "180.10"), (4, "sugar", "500.00"), (5, "milk", "1.00")]
+
+    (current,) = checkout.glob("*/current")
+    query = blocks(page, "sql")[0].replace("'current/", f"'{current}/")
+    assert sorted(duckdb_query(Warehouse(str(current)), "", query)["id"].to_pylist()) == [1, 3, 4, 5]
 
 
 def markdown_pages():
