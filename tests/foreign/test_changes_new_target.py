@@ -5,6 +5,7 @@ from typing import Any
 import duckdb
 import pytest
 
+import postgres
 from change_files import eventually
 from test_changes import FILES, database, pg  # noqa: F401
 from test_changes_repairs import RETENTION, expire
@@ -20,6 +21,8 @@ def aged_lake(daemons: Any, server: Any, **tables: str) -> Lake:
     """Each table has three rows, and an empty topic."""
     for table, columns in tables.items():
         server.sql(f"CREATE TABLE copy.{table} ({columns}); INSERT INTO copy.{table} VALUES (1, 1), (2, 2), (3, 3)")
+        if columns != KEYED and isinstance(server, postgres.Server):
+            server.sql(f"ALTER TABLE copy.{table} REPLICA IDENTITY FULL")
 
     lake = Lake(daemons([RETENTION]), server)
     lake.wait()

@@ -259,9 +259,13 @@ class Run:
         assert sorted(row[0] for row in rows.select(text).fetchall()) == sorted(expected), table
 
     def check_current_table(self, table: str) -> None:
-        rows = duckdb_query(self.warehouse, f"shop.public.{table}", "FROM {table}")
+        def read() -> Any:
+            return duckdb_query(self.warehouse, f"shop.public.{table}", "FROM {table}").drop_columns(ADDED_COLUMNS)
+
+        # An excluded column leaves an idle table only after some seconds.
+        eventually(lambda: set(read().column_names), set(self.columns(table)), self.rest)
         with self.reader() as sql:
-            self.check_rows(sql.from_arrow(rows.drop_columns(ADDED_COLUMNS)), table)
+            self.check_rows(sql.from_arrow(read()), table)
 
     def check_history(self, sql: Any, table: str) -> None:
         changes = sql.sql(f"SELECT __offset, __op, id, v FROM 'shop.public.{table}/*.parquet' ORDER BY 1").fetchall()

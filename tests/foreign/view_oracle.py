@@ -9,6 +9,7 @@ import duckdb
 import connect
 import levada
 import postgres
+from change_files import eventually
 from iceberg_readers import Warehouse, duckdb_query
 from test_changes import FILES, SINK, source
 from test_changes_edges import cli
@@ -105,13 +106,15 @@ class Lake:
             self.compare_relation(read, table, table)
 
     def compare(self, sql: Any, table: str) -> None:
-        self.compare_relation(lambda query: sql.execute(query).to_arrow_table(), table, table)
+        self.compare_relation(lambda query: sql.sql(query).to_arrow_table(), table, table)
 
     def compare_relation(self, read: Reader, relation: str, table: str) -> None:
         listed = self.database.sql(f"""SELECT concat(column_name, '|', data_type) FROM information_schema.columns
                                        WHERE table_schema = 'copy' AND table_name = '{table}'""")
         types = dict(line.split("|") for line in listed.splitlines())
-        assert sorted(read(f"FROM {relation} LIMIT 0").column_names) == sorted(types), relation
+
+        # A dropped column leaves an idle current table only after some seconds.
+        eventually(lambda: sorted(read(f"FROM {relation} LIMIT 0").column_names), sorted(types), self.rest)
 
         def line(seconds: str, text: str) -> str:
             values = (seconds.format(name) if kind.startswith(TIMES) else name for name, kind in types.items())
