@@ -53,6 +53,12 @@ pub(super) async fn run(host: RepairHost) {
     let mut observer = Observer::default();
     let mut exchange = Exchange { host: host.clone(), requests: BTreeMap::new() };
     loop {
+        // A worker without connectors has no pipeline, so it does not list the topics.
+        if host.view().names().is_empty() && host.monitor.applications.read().is_empty() {
+            time::sleep(IDLE_PERIOD).await;
+            continue;
+        }
+
         let began = Instant::now();
         let mut period = IDLE_PERIOD;
 
