@@ -183,10 +183,11 @@ def test_results_equal_sql_through_migrations_repairs_and_kills(shop: Shop, roun
     shop.await_causes("shop", 0)
     assert shop.shown("incomplete_inputs") == {"payments": [], "revenue": []}
 
-    if rounds:
-        shop.await_causes("lake", 0)
-        shop.cli("verify", "lake")
+    shop.await_causes("lake", 0)
+    shop.write()
+    shop.cli("verify", "lake")
 
+    if rounds:
         # A replay meets every one of those reads again.
         shop.reset("payments")
         shop.write()

@@ -72,6 +72,9 @@ pub trait Host {
     /// Whether a source connector that is not part of this run has written a topic of the sink.
     fn has_other_source(&self, topic: &str) -> bool;
 
+    /// The sink's partitions with the results of stream applications, which [`Self::positions`] omits.
+    fn result_positions(&self) -> Result<Vec<GroupPosition>>;
+
     /// The position of the sink's group in each partition of its topics.
     fn positions(&self) -> Result<Vec<GroupPosition>>;
 

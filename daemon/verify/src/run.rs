@@ -191,7 +191,10 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
     }
     let is_routed = run.sources.iter().any(|source| source.lock().stages.has_transforms());
     let is_own = |topic: &str| run.sources.iter().any(|source| source.lock().topics.iter().any(|own| own == topic));
-    for position in host.positions()?.into_iter().filter(|position| position.start < position.end) {
+    let results = host.result_positions()?;
+    for position in
+        host.positions()?.into_iter().chain(results.clone()).filter(|position| position.start < position.end)
+    {
         let topic = &position.partition.topic;
         if explained.contains(topic) || (!is_routed && former.contains(&**topic)) {
             continue;
@@ -201,6 +204,12 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
         let records = records.filter(|raw| !levada_table_sync::format::is_announcement(&raw.headers)).take(10);
         for (_, effect) in run.sink.effects(records.map(|raw| Ok(Some((position.partition.clone(), raw)))))? {
             let name = table_of(&effect).unwrap_or(topic);
+
+            // No database has an application's results. They matter only if they share a captured table's target.
+            if results.contains(&position) && run.tables.find(name).is_none() {
+                continue;
+            }
+
             let table = run.tables.named(name);
             let table = &mut run.tables.all[table];
             table.is_shared |= host.has_other_source(topic);

@@ -223,6 +223,7 @@ impl StreamThread {
         for tag in self.tasks.values().flat_map(|running| running.task.graph().reads.miscounted.take()) {
             gaps.extend(self.shared.completeness.new_report_of(tag));
         }
+        gaps.dedup();
 
         let truncations: Vec<_> = self.tasks.values_mut().flat_map(|running| running.task.take_truncations()).collect();
         let columns: Vec<_> = self.tasks.values_mut().flat_map(|running| running.task.take_columns()).collect();

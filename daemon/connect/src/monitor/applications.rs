@@ -41,7 +41,8 @@ pub(crate) fn downstream_of(monitor: &Monitor, source: &str) -> Vec<Arc<Applicat
     found
 }
 
-fn writer_of(monitor: &Monitor, topic: &str) -> Option<Arc<Application>> {
+/// The application whose results a topic has.
+pub(super) fn writer_of(monitor: &Monitor, topic: &str) -> Option<Arc<Application>> {
     monitor.applications.read().iter().find(|one| one.declaration.outputs.contains_key(topic)).cloned()
 }
 

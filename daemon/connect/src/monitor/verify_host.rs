@@ -1,6 +1,6 @@
 //! Gives a verification the connectors, their stages and the log. Everything here blocks.
 
-use super::{remedies::confirm_truncation, reviews::Coverage, state::Monitor};
+use super::{applications::writer_of, remedies::confirm_truncation, reviews::Coverage, state::Monitor};
 use crate::{
     facts::RunState,
     gaps::{Gaps, Verified},
@@ -262,6 +262,13 @@ impl Worker<'_> {
         }
     }
 
+    /// The sink's positions in the topics with the results of applications, or in the others.
+    fn positions_of(&self, has_results: bool) -> Result<Vec<GroupPosition>> {
+        let mut positions = self.call(self.bus.group_positions(&self.consumer))?.partitions;
+        positions.retain(|one| writer_of(&self.services.monitor, &one.partition.topic).is_some() == has_results);
+        Ok(positions)
+    }
+
     fn call<T>(&self, call: impl Future<Output = levada_bus::Result<T>>) -> Result<T> {
         block_on(&self.services.schemas.runtime, call).map_err(|error| {
             if error.is_retriable() {
@@ -346,8 +353,12 @@ impl Host for Worker<'_> {
         self.shared_topics.iter().any(|shared| shared == topic)
     }
 
+    fn result_positions(&self) -> Result<Vec<GroupPosition>> {
+        self.positions_of(true)
+    }
+
     fn positions(&self) -> Result<Vec<GroupPosition>> {
-        Ok(self.call(self.bus.group_positions(&self.consumer))?.partitions)
+        self.positions_of(false)
     }
 
     fn fetch(&self, partition: &TopicPartition, offset: i64) -> Result<PartitionRecords> {
