@@ -4,7 +4,9 @@ from typing import Any
 
 import duckdb
 import pytest
+from confluent_kafka import TopicPartition
 
+import admin
 import postgres
 from change_files import eventually
 from test_changes import FILES, database, pg  # noqa: F401
@@ -102,6 +104,24 @@ def test_a_target_with_earlier_rows_is_truncated(daemons: Any, pg: Any, config: 
     lake.add("second", config)
     lake.check("t")
     assert lake.truncations("t") == 1
+
+
+@SLOW
+@pytest.mark.parametrize("config", [LATE_FILES, CURRENT], ids=["files", "current"])
+def test_a_table_is_read_if_only_a_marker_is_left(daemons: Any, pg: Any, config: dict[str, str]) -> None:  # noqa: F811
+    pg.sql("CREATE SCHEMA copy")
+    lake = aged_lake(daemons, pg, t=KEYED)
+    pg.sql("UPDATE copy.t SET n = 0 WHERE id = 2")
+    lake.wait()
+
+    marker = lake.rest.get("/v1/topics/shop.copy.t").body["partitions"][0]["end"] - 1
+    client = admin.client(lake.node.bootstrap)
+    for deleted in client.delete_records([TopicPartition("shop.copy.t", 0, marker)]).values():
+        deleted.result()
+
+    lake.add("new", config)
+    lake.check("t")
+    assert operations(lake, "t") == {"r": 3 + 3, "u": 1}
 
 
 @SLOW

@@ -155,10 +155,10 @@ fn forget_deletions(turn: &mut Turn<'_>, sink: &Sink) {
     turn.close_gaps(sink.name(), dismissed_deletions(sink).filter(exists).map(Diagnostic::id).collect());
 }
 
-/// Ends the gaps of dropped tables, and those of skipped heartbeats or transaction markers.
+/// Ends the gaps of dropped tables, and those of skipped or expired heartbeats or transaction markers.
 fn close_obsolete_gaps(turn: &mut Turn<'_>, sink: &Sink) {
     let pipeline = turn.pipeline;
-    if sink.gaps.refillable.is_empty() || !sink.allows_resync || !pipeline.source.is_loaded {
+    if sink.gaps.refillable.is_empty() || !pipeline.source.is_loaded {
         return;
     }
 
@@ -170,7 +170,12 @@ fn close_obsolete_gaps(turn: &mut Turn<'_>, sink: &Sink) {
     let without_table = turn.consumers.routed_topics();
     let was_table = |topic: &String| pipeline.records.iter().any(|record| record.is_gone && record.topic == *topic);
     let is_obsolete = |(id, topic): &(&String, &String)| {
-        without_table.contains(topic) && (sink.gaps.skipped_ids.contains(id) || was_table(topic))
+        let ends = if was_table(topic) || sink.gaps.skipped_ids.contains(id) {
+            sink.allows_resync
+        } else {
+            sink.gaps.empty_starts.contains_key(*id)
+        };
+        ends && without_table.contains(topic)
     };
 
     let ids = sink.gaps.refillable.iter().filter(is_obsolete).map(|(id, _)| id.clone()).collect();

@@ -5,7 +5,10 @@
 use super::SinkTaskOptions;
 use crate::task::SharedTaskState;
 use levada_bus::{BusConsumer, OffsetReset};
-use levada_connector_api::{Committed, Preset, cluster::TRIMMED};
+use levada_connector_api::{
+    Committed, Diagnostic, DiagnosticKind, Preset,
+    cluster::{TRIMMED, with_empty_start},
+};
 use levada_env::time::{self, Duration};
 use std::collections::HashMap;
 
@@ -38,4 +41,14 @@ pub(super) fn mark(
             TRIMMED.clone_into(&mut new.metadata);
         }
     }
+}
+
+/// Stores the gap of a sink that begins at `offset` without a record, as when retention has left only a transaction's
+/// marker. The sink would notice it only with the table's next change, and look complete until then (invariant 11).
+pub(super) fn report_without_record(shared: &SharedTaskState, topic: &str, offset: i64) {
+    let text = format!("it may lack rows, because topic {topic} had lost its first records when the sink began");
+    let gap = Diagnostic::degraded(text).with_kind(DiagnosticKind::INCOMPLETE_FILES).with_topic(topic).observed("");
+
+    // If the target has earlier rows after all, the sink reports a gap of its own with the first record.
+    shared.runtime.listener.gap_found(&shared.id, &with_empty_start(gap, offset));
 }

@@ -91,6 +91,11 @@ impl Offsets {
         true
     }
 
+    /// Whether a change log has no offset in a partition that may have lost its first records.
+    pub(super) fn is_trimmed(&self, partition: &TopicPartition) -> bool {
+        self.entries.get(partition).is_some_and(|entry| entry.metadata == TRIMMED)
+    }
+
     /// Reverts [`Self::begin`] after the starting offsets could not be committed.
     pub(super) fn unbegin(&mut self) {
         for entry in self.entries.values_mut().filter(|entry| entry.begun && entry.committed.is_none()) {

@@ -398,7 +398,12 @@ impl Runner {
             let first = batch.records.records().find(|record| {
                 record.partition() == partition.partition && *record.original_topic() == partition.topic
             });
-            begun |= self.offsets.begin(partition, first.map_or(*next, |record| record.offset()));
+            let first_offset = first.map_or(*next, |record| record.offset());
+            let begins = self.offsets.begin(partition, first_offset);
+            if begins && first.is_none() && self.offsets.is_trimmed(partition) {
+                late_start::report_without_record(&self.shared, &partition.topic, first_offset);
+            }
+            begun |= begins;
         }
         if !begun {
             return Ok(true);
