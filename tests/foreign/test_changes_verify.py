@@ -205,6 +205,23 @@ def test_a_large_table_is_equal_under_writes_and_a_dropped_one_is_left_out(daemo
     eventually(lambda: cli(daemon, "verify", "lake").returncode, EQUAL, worker)
 
 
+def test_rows_that_were_merged_into_a_file_before_the_truncation_count(daemons, pg, tmp_path):  # noqa: F811
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (9)")
+    daemon = daemons()
+    start(daemon, pg, lake=LAKE | {"flush.size": "1", "resync.automatic": "false"})
+    assert counts(verify(daemon, EQUAL)) == {"t": 1}
+
+    pg.sql("TRUNCATE t; INSERT INTO t VALUES (1), (2)")
+    assert counts(verify(daemon, EQUAL)) == {"t": 2}
+
+    first, *_, last = sorted(daemon.directory.glob("lake/shop.public.t/*.parquet"))
+    merged = tmp_path / "merged.parquet"
+    duckdb.read_parquet([str(first), str(last)], union_by_name=True).write_parquet(str(merged))
+    merged.replace(first)
+    last.unlink()
+    assert counts(verify(daemon, EQUAL)) == {"t": 2}
+
+
 def test_the_objects_before_a_truncation_are_not_read(daemons, pg, store, bucket):  # noqa: F811
     pg.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 9)")
     daemon = daemons()

@@ -41,7 +41,7 @@ impl Scan<'_> {
 
         for (index, file) in listed.iter().enumerate() {
             if index >= needed {
-                return self.check_footers(&listed[index..]);
+                return self.check_earlier(&listed[index..]);
             }
             if opened.len() == 0 {
                 let count = if files.is_remote() { download_count(&listed[index..needed], index) } else { 1 };
@@ -86,13 +86,21 @@ impl Scan<'_> {
     }
 
     /// A view opens the files before a truncation too, and fails at a damaged one. That is not worth their download.
-    fn check_footers(&self, skipped: &[StoredFile]) -> Result<()> {
+    fn check_earlier(&mut self, skipped: &[StoredFile]) -> Result<()> {
         if self.files.is_remote() {
             return Ok(());
         }
 
         for file in skipped {
-            self.format.reader(self.files.open_file(file)?).map_err(|error| unreadable(file, &error))?;
+            let (content, stored_link) = open(self.files, self.format, file)?;
+            let (reader, link) = self.format.reader(content).map_err(|error| unreadable(file, &error))?;
+
+            // A user may have merged the last files into one without a link, and no later file shows their absence.
+            if link.or(stored_link).is_none() {
+                let start = self.start(file);
+                let rows = self.read_rows(file, reader)?;
+                self.links.add(start, None, rows);
+            }
         }
         Ok(())
     }
