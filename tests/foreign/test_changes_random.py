@@ -585,9 +585,9 @@ def test_random_tables_survive_a_switchover_and_a_restore(site: Site, pg: postgr
     def switch_over(lake: Lake, tables: list[RandomTable]) -> None:
         pg.switch_over("; ".join(statement for table in tables for statement in table.write()))
 
-        # After a lost slot, a table without a key waits for a user.
+        # After a lost slot, a table waits for a user if it has no key, or has lost more than 1 % of its rows.
         levada.wait_for(lambda: problems(lake.rest, "current", "needs_resync"), 240, lake.why)
-        lake.run("resync", "shop", *(table.table for table in tables if table.key in ("nullable", "none")), "--yes")
+        lake.run("resync", "shop", *(table.table for table in tables), "--yes")
 
     def restore(lake: Lake, tables: list[RandomTable]) -> None:
         number = cli(lake.node, "backup", "create", "-o", "name").strip()
