@@ -1,4 +1,4 @@
-//! The part of stream applications in repairs (ADR 36).
+//! The part of stream applications in repairs (ADR 34).
 //!
 //! An application's table cannot be compared. But it has the same events as the topic's sinks, so their repair corrects
 //! it too. It counts as a change log only without such a sink, or for a gap of its own.

@@ -1,4 +1,4 @@
-//! The table of a CDC topic, whose source also reads rows: for the first time, for a repair, or all again (ADR 36).
+//! The table of a CDC topic, whose source also reads rows: for the first time, for a repair, or all again (ADR 34).
 //!
 //! - A row that is read unchanged is not forwarded.
 //! - A reload marks the rows that arrive, and deletes the others at its end.

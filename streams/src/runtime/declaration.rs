@@ -1,4 +1,4 @@
-//! Describes a starting application to the worker (ADR 36).
+//! Describes a starting application to the worker (ADR 34).
 
 use super::{
     StreamsConfig,

@@ -1,4 +1,4 @@
-//! Finds out where a CDC source's read of a table ends, which no record shows (ADR 36).
+//! Finds out where a CDC source's read of a table ends, which no record shows (ADR 34).
 //!
 //! Once the rows stop, the task asks the worker through the application's metadata. Without a worker that knows the
 //! source, a long enough pause at the end of the topic has to do.

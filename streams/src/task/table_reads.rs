@@ -1,4 +1,4 @@
-//! What tasks know about a CDC source's reads of its tables (ADR 36).
+//! What tasks know about a CDC source's reads of its tables (ADR 34).
 //!
 //! The task that reads the source's topic notices a read, and its owner learns where that ends. Signals and tags carry
 //! both through the repartition topic, to the tasks that have the table's rows.

@@ -1,4 +1,4 @@
-//! The stream applications of the cluster, as their metadata topics and consumer groups show them (ADR 36).
+//! The stream applications of the cluster, as their metadata topics and consumer groups show them (ADR 34).
 //!
 //! An application is no connector, so the health of its sources and sinks carries its reports.
 

@@ -1,4 +1,4 @@
-//! The worker's side of its exchange with stream applications (ADR 36).
+//! The worker's side of its exchange with stream applications (ADR 34).
 //!
 //! Every worker observes them. A source's owner says where its reads end, and the first worker follows the sinks of the
 //! results.
