@@ -118,7 +118,7 @@ def test_a_new_sink_continues_after_an_object_that_does_not_state_its_end(
     pg.sql(f"CREATE TABLE t (id int PRIMARY KEY, body text); INSERT INTO t SELECT n, repeat('x', 100000) FROM generate_series(1, {rows}) n")
     sink = SINK | {"connector.class": "S3Sink", "s3.bucket.name": bucket, "store.url": store.meta.endpoint_url, "s3.part.size": "5242880",
                    "aws.access.key.id": "key", "aws.secret.access.key": "secret", "format.class": "JsonFormat", "flush.size": str(rows),
-                   "rotate.schedule.interval.ms": "-1", "resync.automatic": "false"}
+                   "rotate.schedule.interval.ms": "86400000", "resync.automatic": "false"}
     node = daemons([RETENTION], binary=releases.binary(release, feature="postgres,s3") if release else levada.BINARY)
     worker = create(node, shop=source(pg), lake=sink)
     eventually(lambda: any(name.endswith(".json") for name in names()), True, worker)
@@ -131,7 +131,7 @@ def test_a_new_sink_continues_after_an_object_that_does_not_state_its_end(
 
     worker.delete("lake")
     expire(node, "shop.public.t")
-    create(node, again=sink)
+    assert worker.create("again", sink).status == 201
     pg.sql("DELETE FROM t WHERE id = 1")
 
     assert verify(node, EQUAL, sink="again")["t"]["target_rows"] == rows - 1

@@ -90,9 +90,12 @@ def test_a_source_without_a_preset_remembers_a_restored_server(daemons, database
         expect("topics", f"shop.copy.{table}")
 
     database.sql(f"{TABLE}; {FILLER}")
-    config = source(database, **ONLY_COPY, preset="")
+    own = {"plugin.name": "pgoutput"} if isinstance(database, postgres.Server) else {"database.server.id": "7001"}
+    config = source(database, **ONLY_COPY, **own)
+    del config["preset"]
     worker = connect.Connect(daemons().rest_url)
-    worker.create("shop", config)
+    response = worker.create("shop", config)
+    assert response.status == 201, response
     expect("topics", "shop.copy.t")
     stream("kept")
 
