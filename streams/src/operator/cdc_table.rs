@@ -103,6 +103,11 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
         ctx.write_store(self.table.store, |store, log| work(&mut Writer { store, log, now_ms: ctx.now() }))
     }
 
+    /// Has the table's changelog written after all other effects of the current record.
+    fn log_last(&self, ctx: Context<'_>) {
+        ctx.reads().logged_last.borrow_mut().insert(self.table.store);
+    }
+
     fn change_progress(&mut self, ctx: Context<'_>, change: impl FnOnce(&mut Progress)) -> Result<(), ProcessError> {
         let before = self.progress.clone();
         change(&mut self.progress);
@@ -137,7 +142,7 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
             }
         }
 
-        ctx.reads().needs_results_first.set(true);
+        self.log_last(ctx);
         ctx.with_envelope(Envelope { tag, ..envelope }, || self.table.update(ctx, row, key, new))?;
 
         let must_replace = self.table.has_history && self.progress.reload.is_some() && stored.is_some();
@@ -199,7 +204,7 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
 
             self.write(ctx, |notes| notes.dequeue(change))?;
             self.queue_cursor = change.place();
-            ctx.reads().needs_results_first.set(true);
+            self.log_last(ctx);
         }
         Ok(page.is_empty())
     }
@@ -219,7 +224,7 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
         }
 
         if self.progress.reload.is_some() {
-            ctx.reads().needs_results_first.set(true);
+            self.log_last(ctx);
             if !self.table.delete_rows(ctx, timestamp, self.progress.reload)? {
                 return Ok(false);
             }

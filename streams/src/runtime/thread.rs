@@ -475,13 +475,17 @@ impl StreamThread {
 
     /// Sends what a task has written.
     pub(super) async fn send(&mut self, id: TaskId) -> Result<(), StreamsError> {
-        let Some(running) = self.tasks.get(&id) else { return Ok(()) };
-        if running.task.graph().reads.needs_results_first.take() && !self.shared.config.exactly_once {
+        let Some(running) = self.tasks.get_mut(&id) else { return Ok(()) };
+        let last = if self.shared.config.exactly_once { BTreeSet::new() } else { running.task.take_logged_last()? };
+
+        if last.is_empty() {
+            self.append(id, |_| true).await?;
+        } else {
             self.append(id, |target| !matches!(target, Target::Changelog(_))).await?;
             self.producer.finish().await?;
-            self.append(id, |target| matches!(target, Target::Changelog(_))).await?;
-        } else {
-            self.append(id, |_| true).await?;
+            self.append(id, |target| matches!(target, Target::Changelog(store) if !last.contains(store))).await?;
+            self.producer.finish().await?;
+            self.append(id, |target| matches!(target, Target::Changelog(store) if last.contains(store))).await?;
         }
 
         if let Some(running) = self.tasks.get_mut(&id) {

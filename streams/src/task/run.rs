@@ -16,7 +16,10 @@ use crate::{
     store::{StateStore, StoreError},
 };
 use levada_kafka_wire::records::Record;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 pub(crate) struct Task {
     graph: Graph,
@@ -247,6 +250,16 @@ impl Task {
             }
         }
         Ok(())
+    }
+
+    /// The stores whose changelogs must follow all other outputs, unless a transaction has them all. If there are any,
+    /// the outputs then include what patterns and buffers would only have logged at the next commit.
+    pub(crate) fn take_logged_last(&mut self) -> Result<BTreeSet<StoreId>, ProcessError> {
+        let stores = self.graph.reads.logged_last.take();
+        if !stores.is_empty() {
+            self.flush()?;
+        }
+        Ok(stores)
     }
 
     /// Persists the stores' changes. `changelogs` has the offset that each store's changelog reaches.

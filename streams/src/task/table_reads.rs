@@ -4,7 +4,7 @@
 //! both through the repartition topic, to the tasks that have the table's rows.
 
 use super::graph::WindowTimes;
-use crate::headers::Headers;
+use crate::{headers::Headers, ids::StoreId};
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeSet,
@@ -137,7 +137,7 @@ pub(crate) struct TableReads {
     pub input: Cell<ReadState>,
     /// The tags of the rows that a window or a pattern could not count exactly once and in order.
     pub miscounted: RefCell<BTreeSet<RowTag>>,
-    /// Whether the unsent results must be acknowledged before the unsent changelog records are written. After a crash,
-    /// the restored table would take their rows for unchanged, and never repeat those results.
-    pub needs_results_first: Cell<bool>,
+    /// The tables whose unsent changelog records must wait until all other effects are acknowledged. After a crash,
+    /// the restored table would take their rows for unchanged, and never repeat those effects (KAFKA-12508).
+    pub logged_last: RefCell<BTreeSet<StoreId>>,
 }

@@ -1,8 +1,8 @@
 //! Joins and aggregates of CDC tables equal SQLite's, under seeded changes, delays of every partition, and restarts.
 
-use super::{ErrorPolicy, StoreSlot, Task};
+use super::{Envelope, ErrorPolicy, RowKind, RowTag, StoreSlot, TableSignal, Task};
 use crate::{
-    Consumed, Json, KTable, Materialized, StreamsBuilder,
+    Consumed, Headers, Json, KTable, Materialized, Pattern, StreamsBuilder,
     outputs::Target,
     store::{MemoryStore, StateStore},
     topology::{Body, SinkTopic, Topics, Topology},
@@ -338,9 +338,36 @@ fn a_truncation_step_ends_early_if_its_rows_have_many_results() {
     }
 
     let input = task.add_input("rows-repartition".into(), 0, nodes[0]);
-    let headers = super::envelope::truncation_headers().as_slice().to_vec();
+    let headers = TableSignal::Truncate.headers().as_slice().to_vec();
     task.add(input, Record { offset: 0, timestamp: 0, key: None, value: None, headers }).unwrap();
 
     let steps = std::iter::from_fn(|| task.step(0).unwrap().then(|| std::mem::take(task.outputs()).records().len()));
     assert_eq!(steps.collect::<Vec<_>>(), [6002, 6002, 3001]);
+}
+
+#[test]
+fn a_partial_match_is_logged_before_the_row_that_a_replay_would_skip() {
+    let builder = StreamsBuilder::new();
+    let rows = builder.table::<Json<i64>, Json<i64>>(Consumed::cdc("rows"), "rows");
+    let pair = Pattern::begin("first", |_: &Json<i64>, _| true).next("second", |_, _| true);
+    rows.to_stream().detect(pair.within(Duration::from_secs(1)), "pairs", |_, _| 0_i64).to("out");
+    let topology = builder.build().unwrap();
+
+    let stores = topology.stores.iter().enumerate().map(|(id, spec)| {
+        let store = StateStore::open(id, spec.clone(), Box::new(MemoryStore::default())).unwrap();
+        StoreSlot::Own(Box::new(RefCell::new(store)))
+    });
+    let nodes = &topology.sub_topologies[1].nodes;
+    let mut task = Task::new(topology.task_spec(nodes), stores.collect(), 0, ErrorPolicy::default());
+    task.init().unwrap();
+
+    let input = task.add_input("rows-repartition".into(), 0, nodes[0]);
+    let insert = Envelope { tag: Some(RowTag::new(RowKind::Inserted, "rows")), ..Envelope::default() };
+    let headers = insert.wrap(&Headers::new()).as_slice().to_vec();
+    let one = Some(Bytes::from_static(b"1"));
+    task.add(input, Record { offset: 0, timestamp: 5, key: one.clone(), value: one, headers }).unwrap();
+    task.step(0).unwrap();
+
+    assert_eq!(task.take_logged_last().unwrap().into_iter().collect::<Vec<_>>(), [0]);
+    assert!(task.outputs().records().iter().any(|output| output.target == Target::Changelog(1)));
 }
