@@ -181,7 +181,8 @@ impl Mirroring for Postgres {
             let sql = format!("ALTER TABLE {} {clause}", table.sql);
             match run(session, &sql).await {
                 Err(Failure::Server(error)) if error.code() == Some(HAS_DEPENDENTS) => {
-                    let remedy = Remedy::sql("To drop these objects too, run in the target", format!("{sql} CASCADE;"));
+                    let instruction = "Change these objects. Only to drop them too, run in the target";
+                    let remedy = Remedy::sql(instruction, format!("{sql} CASCADE;"));
                     return Err(Failure::stop(TableError::table(error.to_string()).with_remedy(remedy)));
                 }
                 result => result?,

@@ -2,7 +2,10 @@
 
 use super::{
     grouping::{Group, for_all_tables},
-    report::{APPLICATION_LATE, APPLICATION_STOPPED, FILE_WAITS, RESTARTED, Report, SHARED_FOLDER, TARGET_MISMATCH},
+    report::{
+        APPLICATION_LATE, APPLICATION_STOPPED, EARLIER_ROWS, FILE_WAITS, RESTARTED, Report, SHARED_FOLDER,
+        TARGET_MISMATCH,
+    },
     steps::{advice, command, dismissal, dismissing, edit, of_remedy, restart},
 };
 use crate::v1::Step;
@@ -43,6 +46,11 @@ pub(super) fn recommended(group: &Group<'_>) -> Vec<Step> {
     // Their commands give up a target's earlier files or another sink, while the cause is usually a wrong path or mount.
     if [SHARED_FOLDER, TARGET_MISMATCH].contains(&lead.kind_name()) {
         return vec![advice("Correct the target as described above. The sink then continues by itself.")];
+    }
+
+    // Its first remedy deletes rows that may exist nowhere else.
+    if lead.kind_name() == EARLIER_ROWS {
+        return vec![advice("Give the sink another table or database. The other choices delete or accept these rows.")];
     }
 
     let Some(mut steps) = choices(lead).into_iter().next() else { return without_remedy(lead) };

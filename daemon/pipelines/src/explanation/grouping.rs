@@ -159,6 +159,12 @@ pub(super) fn for_all_tables(report: &Report<'_>, fix: &Fix) -> Option<Fix> {
         return None;
     }
 
+    // The command would also reach a held table, whose copies may have rows that exist nowhere else.
+    let is_held = |one: &Diagnostic| one.kind == DiagnosticKind::TABLE_HELD;
+    if !is_held(&report.diagnostic) && report.connector.problems.iter().any(|other| is_held(&other.diagnostic)) {
+        return None;
+    }
+
     match fix {
         Fix::Resync { source: Some(source), max_deletes: None, .. } => {
             Some(Fix::resync(source, ResyncTables::Reported))

@@ -14,6 +14,7 @@ pub(super) const APPLICATION_LATE: &str = "application_late";
 pub(super) const APPLICATION_STOPPED: &str = "application_stopped";
 pub(super) const AWAITING_RESUMPTION: &str = "awaiting_resumption";
 pub(super) const CONVERTER_MISMATCH: &str = "converter_mismatch";
+pub(super) const EARLIER_ROWS: &str = "earlier_rows";
 pub(super) const FILE_WAITS: &str = "file_waits";
 pub(super) const LOST_HISTORY: &str = "lost_history";
 pub(super) const RESTARTED: &str = "restarted";

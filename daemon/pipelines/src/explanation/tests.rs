@@ -6,7 +6,7 @@ use levada_connect::{
     health::{CauseKind, Circumstances},
     validate::Finding,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use levada_reconciler::{ChangedTable, OutdatedCopy};
 
 #[derive(Default)]
@@ -89,6 +89,34 @@ fn many_tables_share_a_command_unless_it_lifts_a_limit() {
 
     let unlimited = changed(4, &ChangedTable { max_deletes: Some(u64::MAX), ..held }, "shop");
     assert_eq!(commands(&unlimited)[3], "levada resync shop t3 --max-deletes all");
+}
+
+#[test]
+fn the_action_for_changed_tables_confirms_no_held_one() {
+    let table = |number: usize| ChangedTable {
+        table: format!("t{number}"),
+        causes: vec!["it moved".to_owned()],
+        needs_confirmation: number == 0,
+        ..ChangedTable::default()
+    };
+    let reports = ChangedTable::diagnostics("shop", &[0, 1, 2, 3, 4].map(table));
+
+    let problems = explain(&[Connector::new("shop", CauseKind::TableChanged, &reports).reports()]);
+
+    assert_eq!(problems.len(), 5);
+    assert_eq!(commands(&problems)[1], "levada resync shop t1");
+}
+
+#[test]
+fn deleting_the_earlier_rows_of_a_target_is_only_an_alternative() {
+    let report = Diagnostic::stalled("table t has rows")
+        .with_kind(DiagnosticKind::new("earlier_rows", Impact::MissingData))
+        .with_remedy(Remedy::sql("Run", "DELETE FROM t"));
+
+    let problems = explain(&[Connector::new("copy", CauseKind::Reported, &[report]).reports()]);
+
+    assert!(problems[0].action.iter().all(|step| step.sql.is_none()));
+    assert_eq!(problems[0].alternatives[0][0].sql.as_deref(), Some("DELETE FROM t"));
 }
 
 #[test]
