@@ -25,8 +25,13 @@ pub trait LogAdmin: Send + Sync {
     fn has_offsets<'a>(&'a self, group: &'a str) -> Pending<'a, bool>;
     /// The records of a topic that a group has not committed. Without a group, all its records.
     fn unread<'a>(&'a self, topic: &'a str, group: Option<&'a GroupProgress>) -> Pending<'a, u64>;
-    /// When the first of those records can expire. Records that are yet to come count from `now_ms`.
-    fn expiry<'a>(&'a self, topic: &'a str, group: Option<&'a GroupProgress>, now_ms: i64) -> Pending<'a, Expiry>;
+    /// When the first of those records can expire in each topic. Records that are yet to come count from `now_ms`.
+    fn expiries<'a>(
+        &'a self,
+        topics: &'a [String],
+        group: Option<&'a GroupProgress>,
+        now_ms: i64,
+    ) -> Pending<'a, Vec<(String, Expiry)>>;
     /// Whether a source with this many `tasks` is known not to be a topic's only producer.
     fn has_other_producer<'a>(&'a self, topic: &'a str, tasks: usize) -> Pending<'a, bool>;
     /// Deletes a topic.

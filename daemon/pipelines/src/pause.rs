@@ -70,9 +70,8 @@ async fn expiries(cx: &Context, members: &Members, sinks: &[String], now_ms: i64
 
     let mut expiries = Vec::new();
     for sink in sinks.iter().filter_map(|sink| members.wiring_of(sink)) {
-        for topic in topics.iter().filter(|topic| sink.subscribes(topic)) {
-            expiries.push((topic.clone(), cx.log.expiry(topic, groups.get(&sink.group()), now_ms).await?));
-        }
+        let read: Vec<_> = topics.iter().filter(|topic| sink.subscribes(topic)).cloned().collect();
+        expiries.extend(cx.log.expiries(&read, groups.get(&sink.group()), now_ms).await?);
     }
     Ok(expiries)
 }

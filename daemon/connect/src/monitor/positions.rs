@@ -119,8 +119,9 @@ impl SinkPositions {
         let (_, health) = tasks.iter().find(|(number, _)| *number == task)?;
         let alive = tasks.iter().filter(|(number, health)| *number != task && !health.ended);
         let taken: BTreeSet<&TopicPartition> = alive.flat_map(|(_, health)| &health.partitions).collect();
+        let assigned: BTreeSet<&TopicPartition> = health.partitions.iter().collect();
         let of_task = |position: &&GroupPosition| {
-            health.partitions.contains(&position.partition) && !(health.ended && taken.contains(&position.partition))
+            assigned.contains(&position.partition) && !(health.ended && taken.contains(&position.partition))
         };
         health.unread?;
         Some(self.partitions.iter().filter(of_task).map(|position| self.lag_of(position)).sum())

@@ -165,7 +165,12 @@ impl LogAdmin for Cluster {
         unreachable!()
     }
 
-    fn expiry<'a>(&'a self, _: &'a str, _: Option<&'a GroupProgress>, _: i64) -> Pending<'a, Expiry> {
+    fn expiries<'a>(
+        &'a self,
+        _: &'a [String],
+        _: Option<&'a GroupProgress>,
+        _: i64,
+    ) -> Pending<'a, Vec<(String, Expiry)>> {
         unreachable!()
     }
 }

@@ -31,6 +31,9 @@ pub(super) const TOPIC: i8 = 2;
 /// Offsets of partitions by topic and number.
 pub(super) type Offsets = HashMap<(String, i32), i64>;
 
+/// Each partition of a topic with its start and end offset.
+pub(super) type Bounds = Vec<(i32, i64, i64)>;
+
 /// A config of a topic.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct TopicConfig {
@@ -129,24 +132,38 @@ impl ClusterAdmin {
 
     /// Every partition of a topic with its start and end offset. Fails if one is unavailable, because callers need the
     /// whole topic.
-    pub(super) async fn partition_bounds(&self, name: &str) -> Result<Vec<(i32, i64, i64)>> {
-        let metadata = self.metadata(Some(name)).await?;
+    pub(super) async fn partition_bounds(&self, name: &str) -> Result<Bounds> {
+        self.bounds_by_topic(&[name.to_owned()]).await?.remove(name).ok_or_else(|| AdminError::no_topic(name))
+    }
+
+    /// [`Self::partition_bounds`] of those of these topics that exist, in three requests.
+    pub(super) async fn bounds_by_topic(&self, names: &[String]) -> Result<BTreeMap<String, Bounds>> {
+        let wanted = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
+        let topics = Some(names.iter().map(wanted).collect());
+        let metadata =
+            self.call(MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }).await?;
+
         let partitions = led(&metadata.topics);
+        let starts = self.all_offsets(&partitions, EARLIEST).await?;
+        let ends = self.all_offsets(&partitions, LATEST).await?;
+
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        let topic = metadata.topics.first().filter(|topic| topic.error_code != unknown);
-        let topic = topic.ok_or_else(|| AdminError::no_topic(name))?;
-        let (starts, ends) =
-            (self.all_offsets(&partitions, EARLIEST).await?, self.all_offsets(&partitions, LATEST).await?);
-        let bounds = |(topic, partition, _): (String, i32, i32)| {
-            let key = (topic, partition);
-            Some((partition, *starts.get(&key)?, *ends.get(&key)?))
-        };
-        let mut found: Vec<_> = partitions.into_iter().filter_map(bounds).collect();
-        if found.is_empty() || found.len() < topic.partitions.len() {
-            return Err(AdminError::Log(format!("a partition of topic {name} is unavailable; try again later")));
+        let mut all = BTreeMap::new();
+        for topic in metadata.topics.iter().filter(|topic| topic.error_code != unknown) {
+            let name = topic.name.clone().unwrap_or_default();
+            let bounds = |partition: i32| {
+                let key = (name.clone(), partition);
+                Some((partition, *starts.get(&key)?, *ends.get(&key)?))
+            };
+
+            let mut found: Bounds = topic.partitions.iter().filter_map(|one| bounds(one.partition_index)).collect();
+            if found.is_empty() || found.len() < topic.partitions.len() {
+                return Err(AdminError::Log(format!("a partition of topic {name} is unavailable; try again later")));
+            }
+            found.sort_unstable();
+            all.insert(name, found);
         }
-        found.sort_unstable();
-        Ok(found)
+        Ok(all)
     }
 
     pub(super) async fn topic_configs(&self, name: &str) -> Result<Vec<TopicConfig>> {

@@ -2,6 +2,7 @@
 
 use super::{
     AdminError, ClusterAdmin, DEADLINE, Result, assignment,
+    cluster_admin::{Bounds, TOPIC},
     dead_letters::SENT_FROM,
     error::check,
     groups::names,
@@ -12,6 +13,7 @@ use levada_connect::monitor::GroupProgress;
 use levada_connector_api::TopicPartition;
 use levada_kafka_wire::{
     messages::{
+        describe_configs::{DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult},
         describe_groups::DescribeGroupsRequest,
         fetch::{FetchPartition, FetchRequest, FetchTopic},
         list_groups::ListGroupsRequest,
@@ -29,6 +31,10 @@ const SEARCHED_OFFSETS: i64 = 5000;
 const FETCH_BYTES: i32 = 1 << 20;
 const MAX_FETCHES: usize = 8;
 const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
+
+/// The topics of one request (invariant 9).
+const TOPICS_PER_REQUEST: usize = 250;
+const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 
 /// Examines the use of topics.
 pub(crate) struct TopicUsage {
@@ -53,23 +59,49 @@ impl TopicUsage {
 
     /// The records of a topic that a group has not committed. Without a group, all its records.
     pub(crate) async fn unread(&self, topic: &str, group: Option<&GroupProgress>) -> Result<u64> {
+        let bounds = self.cluster.partition_bounds(topic).await?;
+
         let mut total = 0;
-        for span in self.backlog(topic, group).await? {
+        for span in backlog(topic, bounds, group) {
             total += self.counter.count_now(&(topic.into(), span)).await?;
         }
         Ok(total)
     }
 
-    /// When the first record that a group has not committed can expire. Records that are yet to come count from `now_ms`.
-    pub(crate) async fn expiry(&self, topic: &str, group: Option<&GroupProgress>, now_ms: i64) -> Result<Expiry> {
-        let configs = self.cluster.topic_configs(topic).await?;
-        let config = |key: &str| configs.iter().find(|config| config.name == key)?.value.as_deref();
+    /// When the first record that a group has not committed can expire, for each topic. Records that are yet to come count
+    /// from `now_ms`.
+    pub(crate) async fn expiries(
+        &self,
+        topics: &[String],
+        group: Option<&GroupProgress>,
+        now_ms: i64,
+    ) -> Result<Vec<(String, Expiry)>> {
+        let mut expiries = Vec::new();
+        for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+            let mut bounds = self.cluster.bounds_by_topic(chunk).await?;
+            let resources = chunk.iter().cloned().map(retention_resource).collect();
+            let described = self.cluster.call(DescribeConfigsRequest { resources, ..Default::default() }).await?;
+
+            for settings in described.results {
+                let topic = settings.resource_name.clone();
+                check(&format!("topic {topic}"), settings.error_code, settings.error_message.clone())?;
+
+                let unread = backlog(&topic, bounds.remove(&topic).unwrap_or_default(), group);
+                expiries.push((topic, self.expiry(&settings, unread, now_ms).await?));
+            }
+        }
+        Ok(expiries)
+    }
+
+    async fn expiry(&self, settings: &DescribeConfigsResult, unread: Vec<Span>, now_ms: i64) -> Result<Expiry> {
+        let topic = settings.resource_name.as_str();
+        let config = |key: &str| settings.configs.iter().find(|config| config.name == key)?.value.as_deref();
         let policy = config("cleanup.policy").unwrap_or("delete");
         let limit =
             |key: &str| config(key)?.parse::<i64>().ok().filter(|limit| *limit >= 0 && policy.contains("delete"));
 
         let mut oldest_ms = now_ms;
-        for span in self.backlog(topic, group).await? {
+        for span in unread {
             let first = |record: levada_kafka_wire::records::Record| {
                 oldest_ms = oldest_ms.min(record.timestamp);
                 false
@@ -127,15 +159,20 @@ impl TopicUsage {
         }
         Ok(fetched)
     }
+}
 
-    async fn backlog(&self, topic: &str, group: Option<&GroupProgress>) -> Result<Vec<Span>> {
-        let spans = self.cluster.partition_bounds(topic).await?.into_iter().map(|(partition, start, end)| {
-            let committed =
-                group.and_then(|group| group.offsets.get(&TopicPartition { topic: topic.into(), partition }));
-            Span { partition, from: committed.map_or(start, |committed| start.max(*committed)), to: end }
-        });
-        Ok(spans.filter(|span| span.from < span.to).collect())
-    }
+fn retention_resource(topic: String) -> DescribeConfigsResource {
+    let configuration_keys = Some(RETENTION_KEYS.map(str::to_owned).into());
+    DescribeConfigsResource { resource_type: TOPIC, resource_name: topic, configuration_keys }
+}
+
+/// The offsets of a topic that a group has not committed.
+fn backlog(topic: &str, bounds: Bounds, group: Option<&GroupProgress>) -> Vec<Span> {
+    let spans = bounds.into_iter().map(|(partition, start, end)| {
+        let committed = group.and_then(|group| group.offsets.get(&TopicPartition { topic: topic.into(), partition }));
+        Span { partition, from: committed.map_or(start, |committed| start.max(*committed)), to: end }
+    });
+    spans.filter(|span| span.from < span.to).collect()
 }
 
 /// Whether the node has resent a batch from a dead letter queue. Such records were in the topic before.

@@ -26,8 +26,13 @@ impl LogAdmin for AdminServices {
         Box::pin(async move { Ok(self.usage.unread(topic, group).await?) })
     }
 
-    fn expiry<'a>(&'a self, topic: &'a str, group: Option<&'a GroupProgress>, now_ms: i64) -> Pending<'a, Expiry> {
-        Box::pin(async move { Ok(self.usage.expiry(topic, group, now_ms).await?) })
+    fn expiries<'a>(
+        &'a self,
+        topics: &'a [String],
+        group: Option<&'a GroupProgress>,
+        now_ms: i64,
+    ) -> Pending<'a, Vec<(String, Expiry)>> {
+        Box::pin(async move { Ok(self.usage.expiries(topics, group, now_ms).await?) })
     }
 
     fn has_other_producer<'a>(&'a self, topic: &'a str, tasks: usize) -> Pending<'a, bool> {
