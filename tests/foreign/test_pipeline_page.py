@@ -157,7 +157,7 @@ def test_a_locked_row_and_a_failed_transform_name_their_table(shops, cli):
 
     extract = "org.apache.kafka.connect.transforms.ExtractField$Value"
     shop.post("unfit", sink | {"transforms": "a", "transforms.a.type": extract, "transforms.a.field": "none"})
-    assert shop.orders in shop.rest.wait_for_failure("unfit")
+    assert "for table public.orders" in shop.rest.wait_for_failure("unfit")
     cli.run("pipelines", "remove", shop.name, "--discard-unread", "--yes")
 
 

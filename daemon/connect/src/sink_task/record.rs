@@ -9,7 +9,10 @@ use super::{
     SinkTaskSpec,
     dead_letters::{DeadLetters, Failed as FailedAt},
 };
-use crate::task::{CallGuard, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries};
+use crate::task::{
+    CallGuard, EventSource, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries,
+    with_table,
+};
 use bytes::Bytes;
 use decode::{Chunk, Decoder, Decoding};
 use headers::HeaderReader;
@@ -143,6 +146,7 @@ fn convert_each(
             continue;
         }
 
+        let original = original.or_else(|| (!spec.transforms.is_empty()).then(|| record.clone()));
         let position = Place {
             partition,
             offset: record.offset,
@@ -175,7 +179,7 @@ struct Place<'a> {
     partition: &'a TopicPartition,
     offset: i64,
     timestamp: i64,
-    /// The record as it was fetched, if there is a dead letter queue.
+    /// The record as it was fetched, if there is a dead letter queue or a transform.
     original: Option<&'a ConsumedRecord>,
     dead_letters: &'a SharedDeadLetters,
 }
@@ -283,6 +287,15 @@ fn transform(
     Ok(ControlFlow::Continue(Some(current)))
 }
 
+/// Deserializes a record again, because the transforms got only the fields that they need. A plugin sees each record once.
+fn event_source(spec: &SinkTaskSpec, position: &Place<'_>) -> Option<EventSource> {
+    let converter = &*spec.value_converter;
+    let record = position.original.filter(|_| converter.as_plugin().is_none())?;
+
+    let event = converter.to_connect_with(&position.partition.topic, &record.headers, record.value.clone()).ok()?;
+    EventSource::of(&event.value)
+}
+
 /// Skips the record and sends it to the dead letter queue if there is one, or rejects it.
 fn give_up(
     shared: &SharedTaskState,
@@ -298,7 +311,8 @@ fn give_up(
     let now = shared.runtime.clock.wall_ms();
     let failed = FailedRecord { stage, class, position: text };
     if !spec.options.errors.tolerates(&shared.id, &shared.metrics, &failed, &error, now) {
-        return Err(Unconverted::Rejected { offset: position.offset, error });
+        let source = if matches!(stage, Stage::Transformation) { event_source(spec, position) } else { None };
+        return Err(Unconverted::Rejected { offset: position.offset, error: with_table(error, source.as_ref()) });
     }
 
     match (position.original, &mut *position.dead_letters.lock()) {

@@ -12,7 +12,10 @@ use super::{
     topics,
     upcoming::{Upcoming, topic_of},
 };
-use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries};
+use crate::task::{
+    ErrorPolicy, EventSource, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries,
+    with_table,
+};
 use crate::validate::reserved_topic_text;
 use headers::Converted;
 use levada_bus::{BusError, BusProducer, ProducerRecord};
@@ -343,6 +346,7 @@ fn bytes_of<'a>(
 
 /// The transformed record, or the outcome if there is none.
 fn transform(shared: &SharedTaskState, spec: &mut SourceTaskSpec, record: SourceRecord) -> Result<SourceRecord, Sent> {
+    let source = EventSource::of(&record.value);
     let mut current = record;
     for index in 0..spec.transforms.len() {
         let Some(transform) = spec.transforms.get_mut(index) else { break };
@@ -361,6 +365,7 @@ fn transform(shared: &SharedTaskState, spec: &mut SourceTaskSpec, record: Source
             Tried::Stopping => return Err(Sent::Stopping),
             Tried::Done(Err(error)) => {
                 let class = transform.class().to_owned();
+                let error = with_table(error, source.as_ref());
                 return Err(give_up(shared, spec, Stage::Transformation, &class, (&position.0, position.1), &error));
             }
         }

@@ -1,5 +1,6 @@
 //! Says where a record comes from. Its key and value are the user's data, and no error message shows them.
 
+use crate::task::{EventSource, member};
 use levada_connector_api::{
     Checkpoint, Value,
     packed::{Part, PolledRecord},
@@ -38,25 +39,15 @@ fn changes_row(operation: &Value) -> bool {
     matches!(operation, Value::String(code) if matches!(code.as_str(), "c" | "u" | "d"))
 }
 
-fn member<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
-    let Value::Struct(fields) = value else { return None };
-    fields.values.get(fields.schema.field(name)?.0)
-}
-
 /// The table and the log position of an event in Debezium's envelope.
 fn of_event(value: &Value) -> Option<String> {
-    let source = member(value, "source").filter(|source| member(source, "connector").is_some())?;
-    let text = |name: &str| match member(source, name)? {
-        Value::String(text) => Some(text.to_string()),
-        Value::Int32(number) => Some(number.to_string()),
-        Value::Int64(number) => Some(number.to_string()),
-        _ => None,
-    };
-    let table = format!("{}.{}", text("schema").or_else(|| text("db"))?, text("table")?);
-    if text("snapshot").is_some_and(|mark| mark != "false") {
+    let source = EventSource::of(value)?;
+    let table = source.table()?;
+    if source.text("snapshot").is_some_and(|mark| mark != "false") {
         return Some(format!(" from the snapshot of table {table}"));
     }
-    let position: Vec<_> = LOG_POSITION.iter().filter_map(|name| Some(format!("{name}={}", text(name)?))).collect();
+    let position: Vec<_> =
+        LOG_POSITION.iter().filter_map(|name| Some(format!("{name}={}", source.text(name)?))).collect();
     Some(format!(" from table {table} at {}", position.join(", ")))
 }
 
@@ -74,7 +65,8 @@ fn of_checkpoints(later: &[Checkpoint]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_connector_api::{Schema, SchemaType};
+    use crate::task::with_table;
+    use levada_connector_api::{ConnectorError, Schema, SchemaType};
     use serde_json::json;
     use std::sync::Arc;
 
@@ -94,6 +86,17 @@ mod tests {
         };
         assert_eq!(event("false"), "a record for topic p from table shop.t at file=log.1, pos=7");
         assert_eq!(event("last"), "a record for topic p from the snapshot of table shop.t");
+    }
+
+    #[test]
+    fn the_error_of_a_transform_names_the_table() {
+        let texts = [("connector", "postgresql"), ("db", "shop"), ("schema", "public"), ("table", "a b")];
+        let event = structure(&[("source", structure(&texts.map(|(name, text)| (name, Value::string(text)))))]);
+        let message =
+            |value: &Value| with_table(ConnectorError::data("no field"), EventSource::of(value).as_ref()).message;
+
+        assert_eq!(message(&event), "a transform has failed for table public.a b: no field");
+        assert_eq!(message(&Value::Null), "no field");
     }
 
     #[test]
