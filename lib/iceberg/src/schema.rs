@@ -202,7 +202,7 @@ impl Schema {
         Self { schema_id: 0, identifier_field_ids, fields }
     }
 
-    fn all_fields(&self) -> impl Iterator<Item = &Field> {
+    pub(crate) fn all_fields(&self) -> impl Iterator<Item = &Field> {
         let mut pending: Vec<&Field> = self.fields.iter().collect();
         std::iter::from_fn(move || {
             let field = pending.pop()?;

@@ -5,7 +5,7 @@ use crate::{
     TableMetadata, properties::Properties,
 };
 use serde::Serialize;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// In `set-current-schema`, the schema that the same commit added.
@@ -234,7 +234,7 @@ impl TableMetadata {
                 }
                 TableUpdate::SetCurrentSchema { schema_id } => {
                     next.current_schema_id = added_schema.filter(|_| *schema_id == LAST_ADDED).unwrap_or(*schema_id);
-                    next.schema()?;
+                    next.reset_unbound_sort_order()?;
                 }
                 TableUpdate::AddSnapshot { snapshot } => next.add_snapshot(snapshot)?,
                 TableUpdate::SetSnapshotRef { ref_name, reference } => next.set_ref(ref_name, reference)?,
@@ -280,6 +280,26 @@ impl TableMetadata {
             self.schemas.push(Schema { schema_id, ..schema.clone() });
         }
         Ok(schema_id)
+    }
+
+    /// Java cannot load a table whose default sort order has a column that the current schema lacks.
+    fn reset_unbound_sort_order(&mut self) -> Result<()> {
+        let columns: BTreeSet<_> = self.schema()?.all_fields().map(|field| i64::from(field.id)).collect();
+        let default_id = self.other.get("default-sort-order-id").and_then(Json::as_i64);
+        let Some(Json::Array(orders)) = self.other.get_mut("sort-orders") else { return Ok(()) };
+
+        let order = orders.iter().find(|order| order["order-id"].as_i64() == default_id);
+        let fields = order.and_then(|order| order["fields"].as_array()).into_iter().flatten();
+        if fields.filter_map(|field| field["source-id"].as_i64()).all(|id| columns.contains(&id)) {
+            return Ok(());
+        }
+
+        // The id 0 is reserved for the unsorted order.
+        if orders.iter().all(|order| order["order-id"].as_i64() != Some(0)) {
+            orders.push(json!({"order-id": 0, "fields": []}));
+        }
+        self.other.insert("default-sort-order-id".to_owned(), json!(0));
+        Ok(())
     }
 
     fn add_snapshot(&mut self, snapshot: &Snapshot) -> Result<()> {
@@ -330,5 +350,32 @@ impl TableMetadata {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Field, PartitionSpec, Type};
+
+    #[test]
+    fn a_table_that_loses_a_sort_column_becomes_unsorted() {
+        let schema = |ids: &[i32]| {
+            Schema::new(ids.iter().map(|id| Field::new(*id, format!("c{id}"), false, Type::Long)).collect(), Vec::new())
+        };
+        let both = schema(&[1, 2]);
+        let spec = PartitionSpec::new(&both, &[]).unwrap();
+
+        let mut table = TableMetadata::new("t", &both, &spec, BTreeMap::new(), 0).unwrap();
+        table.other["sort-orders"] = json!([{"order-id": 1, "fields": [{"source-id": 2}]}]);
+        table.other["default-sort-order-id"] = json!(1);
+
+        let keeping = |id: i32| {
+            let commit = Commit::set_schema(&table, schema(&[id])).unwrap();
+            table.apply(&commit.updates, "v1", 0).unwrap().other
+        };
+        assert_eq!(keeping(2), table.other);
+        assert_eq!(keeping(1)["default-sort-order-id"], json!(0));
+        assert_eq!(keeping(1)["sort-orders"][1], json!({"order-id": 0, "fields": []}));
     }
 }
