@@ -57,9 +57,11 @@ impl Step<'_> {
         due.retain(|snapshot| after.snapshot(snapshot.snapshot_id).is_none());
         self.done.expired_snapshots = due.len();
         if Properties(&after.properties).retention()?.enabled {
+            self.must_finish = self.options.must_delete;
             let mut unreachable = self.unreachable_files(&due)?;
             unreachable.retain(|location| self.owns(location));
             self.done.deleted_files += self.delete(unreachable);
+            self.must_finish = false;
         }
         Ok(())
     }

@@ -17,8 +17,15 @@ impl Table {
         ident: &TableIdent,
         options: &Maintenance<'_>,
     ) -> Result<Maintained> {
-        let mut step =
-            Step { table: self, options, done: Maintained::default(), failed_deletion: None, catalog, ident };
+        let mut step = Step {
+            table: self,
+            options,
+            done: Maintained::default(),
+            failed_deletion: None,
+            must_finish: false,
+            catalog,
+            ident,
+        };
         let undeleted = options.undeleted.map(|undeleted| mem::take(&mut *undeleted.lock()));
         step.done.deleted_files = step.delete(undeleted.unwrap_or_default());
 

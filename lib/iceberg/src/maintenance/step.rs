@@ -77,6 +77,8 @@ pub(super) struct Step<'a> {
     pub done: Maintained,
     /// Why a file could not be deleted. The rest of the step continues, so that the table's metadata stays small.
     pub failed_deletion: Option<StorageError>,
+    /// Whether a cancellation has to wait, because it would leave files that must be erased as orphans.
+    pub must_finish: bool,
     pub catalog: &'a dyn Catalog,
     pub ident: &'a TableIdent,
 }
@@ -93,7 +95,7 @@ impl<'a> Step<'a> {
     }
 
     pub(super) fn check_cancelled(&self) -> Result<()> {
-        if (self.options.cancelled)() { Err(Error::Cancelled) } else { Ok(()) }
+        if !self.must_finish && (self.options.cancelled)() { Err(Error::Cancelled) } else { Ok(()) }
     }
 
     /// Deletes files until the step is cancelled or a deletion fails, and returns how many were deleted. The others are
@@ -101,7 +103,7 @@ impl<'a> Step<'a> {
     pub(super) fn delete(&mut self, mut locations: Vec<String>) -> usize {
         let mut deleted = 0;
         for batch in locations.chunks(8 * parallel::REQUESTS) {
-            if self.failed_deletion.is_some() || (self.options.cancelled)() {
+            if self.failed_deletion.is_some() || self.check_cancelled().is_err() {
                 break;
             }
             match self.table.delete_locations(batch) {

@@ -311,6 +311,21 @@ fn a_cancelled_step_leaves_nothing() {
 }
 
 #[test]
+fn a_cancellation_after_an_expiry_leaves_no_file_that_must_be_deleted() {
+    let mut fixture = fragmented(&[(AGE, "0")]);
+    let mut table = fixture.load();
+    fixture.now_ms += 60_000;
+
+    let (catalog, ident) = (&fixture.catalog, &fixture.ident);
+    let cancelled = || catalog.load_table(ident).unwrap().metadata.snapshots.len() == 1;
+    let options = Maintenance { must_delete: true, cancelled: &cancelled, ..fixture.options(MAIN_BRANCH) };
+    table.maintain(catalog, ident, &options).unwrap();
+
+    assert!(cancelled());
+    assert_no_loss_or_leak(&fixture);
+}
+
+#[test]
 fn a_file_beyond_the_budget_is_rewritten_under_updates() {
     for version in ["2", "3"] {
         let mut fixture = Fixture::key_value(0, &[("format-version", version)]);
