@@ -134,6 +134,21 @@ def test_excluded_renamed_and_replaced_columns_leave(daemons: Any, database: Any
 
 
 @pytest.mark.slow
+def test_behind_source_transforms_only_a_shared_topic_keeps_a_column(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    for key, name in enumerate(["t", "t_old", "u"]):
+        pg.sql(f"CREATE TABLE {name} (id int PRIMARY KEY, a int); INSERT INTO {name} VALUES ({key}, 10)")
+    chain = {"transforms": "h,r", "transforms.h.type": "InsertHeader", "transforms.h.header": "origin", "transforms.h.value.literal": "shop",
+             "transforms.r.type": "RegexRouter", "transforms.r.regex": "(.+)_old", "transforms.r.replacement": "$1"}
+    tables = Tables(daemons(), source(pg) | chain)
+    tables.expect("t", [(0, 10), (1, 10)])
+    tables.expect("u", [(2, 10)])
+
+    pg.sql("ALTER TABLE t DROP a; ALTER TABLE u DROP a")
+    tables.expect("u", [(2,)])
+    tables.expect("t", [(0, 10), (1, 10)])
+
+
+@pytest.mark.slow
 def test_an_archive_keeps_its_columns(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("""CREATE TABLE t (id int PRIMARY KEY, a int) PARTITION BY LIST (id); CREATE TABLE plain (LIKE t INCLUDING ALL);
               CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); CREATE TABLE t2 PARTITION OF t DEFAULT;

@@ -6,7 +6,10 @@ use super::state::Monitor;
 use crate::pipeline::Chain;
 use levada_env::time::{self, Duration};
 use levada_table_sync::{LogRepair, Review, TableRecord};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 const TICK: Duration = Duration::from_secs(1);
 /// The names of one source share a record (invariant 9).
@@ -39,11 +42,20 @@ fn of_source(monitor: &Monitor, source: &str) -> BTreeMap<String, Vec<String>> {
     let records = monitor.herder.offset_store.tables.select(source, |record| record.migrated.is_some());
     let Some(profile) = monitor.profiles.get(source).filter(|_| !records.is_empty()) else { return columns };
 
+    // A transform may give a former name to another column.
     let chain = Chain::of(&profile);
+    if !chain.keeps_names {
+        return columns;
+    }
+
+    // Another table in the same topic may still have the column.
+    let is_routed = |record: &TableRecord| chain.route(&record.topic).as_ref() != Some(&record.topic);
+    let routed = monitor.herder.offset_store.tables.select(source, is_routed);
+    let shared: BTreeSet<_> = routed.iter().filter_map(|record| chain.route(&record.topic)).collect();
+
     let mut bytes = 0;
     for record in records {
-        // A transform may give that name to another column, or that topic to another table.
-        if !chain.keeps_records || chain.route(&record.topic).as_ref() != Some(&record.topic) {
+        if is_routed(&record) || shared.contains(&record.topic) {
             continue;
         }
 
