@@ -65,8 +65,17 @@ pub(super) fn commit_time(event: &[u8]) -> Option<i64> {
     serde_json::from_slice::<Event>(event).ok().map(|event| event.source.ts_ms)
 }
 
-fn is_of_snapshot(event: &[u8]) -> bool {
-    serde_json::from_slice::<serde_json::Value>(event).is_ok_and(|event| event["source"]["snapshot"] == "true")
+/// Whether `source.snapshot` has this value.
+fn is_of_snapshot(event: &[u8], kind: &str) -> bool {
+    #[derive(Deserialize)]
+    struct Event {
+        source: Source,
+    }
+    #[derive(Deserialize)]
+    struct Source {
+        snapshot: String,
+    }
+    serde_json::from_slice::<Event>(event).is_ok_and(|event| event.source.snapshot == kind)
 }
 
 /// What the value of a record means for its reader.
@@ -75,6 +84,8 @@ pub(crate) enum Content<'a> {
     Value(Option<Cow<'a, [u8]>>),
     /// The row after a change event.
     Row(Vec<u8>, Operation),
+    /// A repair has found that the table lacks the key.
+    Absence,
     /// All rows of the table were removed.
     Truncation,
     /// The source sends all rows again, and has truncated only the topic.
@@ -89,8 +100,9 @@ pub(super) fn row_after(event: &[u8]) -> Result<Content<'static>, FormatError> {
         ))
     };
     match serde_json::from_slice(event).map_err(other)? {
+        Change { op: Operation::Delete, .. } if is_of_snapshot(event, "incremental") => Ok(Content::Absence),
         Change { op: Operation::Delete, .. } => Ok(Content::Value(None)),
-        Change { op: Operation::Truncate, .. } if is_of_snapshot(event) => Ok(Content::Reload),
+        Change { op: Operation::Truncate, .. } if is_of_snapshot(event, "true") => Ok(Content::Reload),
         Change { op: Operation::Truncate, .. } => Ok(Content::Truncation),
         Change { after: Some(row), op } => Ok(Content::Row(row.get().as_bytes().to_vec(), op)),
         Change { op, .. } => {

@@ -70,7 +70,7 @@ impl<K: Serde, V: Serde> Operator for CdcTable<K, V> {
         }
 
         let is_finished = match signal {
-            TableSignal::Truncate => self.release(ctx)? && self.table.delete_rows(ctx, timestamp, None)?,
+            TableSignal::Truncate => self.release(ctx, None)? && self.table.delete_rows(ctx, timestamp, None)?,
             TableSignal::EndRead(partition) => self.end_read(ctx, partition, timestamp)?,
             TableSignal::Reload => {
                 self.table.cursor.clear();
@@ -125,7 +125,7 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
     fn apply(&self, ctx: Context<'_>, mut row: Row<'_>, key: &K, envelope: Envelope) -> Result<(), ProcessError> {
         let new = row.value::<Option<V>>(ctx)?;
         let (Some(tag), Some(value)) = (envelope.tag, new) else {
-            return ctx.with_envelope(envelope, || self.table.update(ctx, row, key, new));
+            return ctx.with_envelope(Envelope { tag: None, ..envelope }, || self.table.update(ctx, row, key, new));
         };
 
         let mut tag = forwarded_tag(ctx, Some(tag));
@@ -160,16 +160,18 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
         let mut not_before = last.as_ref().map_or(0, QueuedChange::time);
         let mut offset = offset(ctx);
 
-        if let Some(value) = value.filter(|_| tag.is_some()) {
+        if tag.is_some() {
             let known = match &last {
                 Some(last) => last.update.new.clone(),
                 None => self.table.stored(ctx, key)?.map(|(stored, _)| stored),
             };
-            if known.as_ref().map_or(Ok(false), |known| is_same(ctx, known, value))? {
+            if let (Some(known), Some(value)) = (&known, value)
+                && is_same(ctx, known, value)?
+            {
                 return Ok(());
             }
 
-            // No window has counted the earlier values yet, so the corrected ones take their place.
+            // No window has counted the earlier values yet, so the correction takes their place.
             if let Some(last) = last.filter(|last| known.is_some() && last.offset < offset) {
                 self.write(ctx, |notes| notes.dequeue(&last))?;
                 not_before = last.not_before;
@@ -184,8 +186,9 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
         self.write(ctx, |notes| notes.enqueue(change))
     }
 
-    /// Applies some of the waiting changes. Returns whether there were none.
-    fn release(&mut self, ctx: Context<'_>) -> Result<bool, ProcessError> {
+    /// Applies some of the waiting changes, except the rows that a finished `reload` lacks: it may have brought them
+    /// under other keys. Returns whether there were none.
+    fn release(&mut self, ctx: Context<'_>, reload: Option<i64>) -> Result<bool, ProcessError> {
         if !self.progress.is_holding {
             return Ok(true);
         }
@@ -200,7 +203,9 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
             })?;
 
             let envelope = Envelope { tag: RowTag::decode(change.tag), ..Envelope::default() };
-            ctx.isolated(|| self.apply(ctx, Row::new(&key, &value, *timestamp, headers), &key, envelope))?;
+            if !ctx.read_store(self.table.store, |store| change.is_missing_from(store, reload))? {
+                ctx.isolated(|| self.apply(ctx, Row::new(&key, &value, *timestamp, headers), &key, envelope))?;
+            }
 
             self.write(ctx, |notes| notes.dequeue(change))?;
             self.queue_cursor = change.place();
@@ -219,7 +224,7 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
         if !self.progress.partitions.is_empty() {
             return Ok(true);
         }
-        if !self.release(ctx)? {
+        if !self.release(ctx, self.progress.reload)? {
             return Ok(false);
         }
 
@@ -246,7 +251,7 @@ fn offset(ctx: Context<'_>) -> i64 {
 
 /// Beyond the table, only windows and patterns need a tag, and only that of a read.
 fn forwarded_tag(ctx: Context<'_>, tag: Option<RowTag>) -> Option<RowTag> {
-    tag.filter(|tag| tag.kind != RowKind::Inserted && ctx.feeds_windows())
+    tag.filter(|tag| !matches!(tag.kind, RowKind::Inserted | RowKind::Absent) && ctx.feeds_windows())
 }
 
 /// Whether `stored` has this value. Another version of the type, or a map in it, can give equal rows other bytes.

@@ -134,6 +134,7 @@ impl<K: Nullable, V: Nullable> TopicSource<K, V> {
             Operation::Read if self.extractor.is_some() => RowKind::Read,
             Operation::Read => RowKind::ReadWithoutTime,
             Operation::Create if self.formats.is_table && ctx.feeds_windows() => RowKind::Inserted,
+            Operation::Delete if self.is_sorted(ctx) => RowKind::Absent,
             _ => return None,
         };
         Some(RowTag::new(kind, &ctx.origin()?.topic))
@@ -198,7 +199,7 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
             Some(Content::Row(row, _)) => Some(row.into()),
             // There is no row for the extractor. Each deletion gets the time of its row, so that a reload replaces it.
             Some(Content::Truncation | Content::Reload) => return TIME_OF_EACH_ROW,
-            None => None,
+            Some(Content::Absence) | None => None,
         };
         if self.failure.borrow().is_some() {
             return 0;
@@ -219,6 +220,11 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
         let (row, operation) = match self.formats.read_value(raw.value).map_err(invalid_value)? {
             Content::Row(row, operation) => (row, operation),
             Content::Value(value) => return self.forward(ctx, Raw { value: value.as_deref(), ..raw }, to),
+            Content::Absence => {
+                let tag = self.tag(ctx, Operation::Delete);
+                let deletion = Raw { value: None, ..raw };
+                return ctx.with_envelope(Envelope { tag, ..ctx.envelope() }, || self.forward(ctx, deletion, to));
+            }
             Content::Truncation => return self.truncate(ctx, TableSignal::Truncate, raw.timestamp, to),
             Content::Reload => return self.truncate(ctx, TableSignal::Reload, raw.timestamp, to),
         };

@@ -99,6 +99,14 @@ impl QueuedChange {
         get(store, LAST, key)?.map_or(Ok(None), |place| Self::at(store, &place))
     }
 
+    /// Whether it would leave a row that `reload` has not marked.
+    pub(crate) fn is_missing_from(&self, store: &StateStore, reload: Option<i64>) -> Result<bool, StoreError> {
+        if reload.is_none() || self.update.new.is_none() || mark_of(store, &self.key)? == reload {
+            return Ok(false);
+        }
+        Ok(get(store, LAST, &self.key)?.is_none_or(|last| last == self.place()))
+    }
+
     /// The earliest changes from the place `cursor` on.
     pub(crate) fn page(store: &StateStore, cursor: &[u8], limit: usize) -> Result<Vec<Self>, StoreError> {
         names(store, QUEUE, cursor, limit)?.iter().filter_map(|place| Self::at(store, place).transpose()).collect()

@@ -70,6 +70,8 @@ pub(crate) enum RowKind {
     ReadWithoutTime = 3,
     /// A read has found other values than the table had.
     Corrected = 4,
+    /// A repair has not found it, and deletes it.
+    Absent = 5,
 }
 
 /// Accompanies such a row and its results.
@@ -101,7 +103,7 @@ impl RowTag {
     }
 
     pub(crate) fn decode(number: i64) -> Option<Self> {
-        let kinds = [RowKind::Inserted, RowKind::Read, RowKind::ReadWithoutTime, RowKind::Corrected];
+        let kinds = [RowKind::Inserted, RowKind::Read, RowKind::ReadWithoutTime, RowKind::Corrected, RowKind::Absent];
         let kind = kinds.into_iter().find(|kind| *kind as i64 == number >> 32)?;
         Some(Self { kind, topic: number as u32 })
     }

@@ -80,3 +80,17 @@ fn waiting_changes_keep_the_order_of_their_key_and_take_corrections() {
 
     assert_eq!(changes(&driver), [(2, Some(40)), (1, Some(50)), (1, None)]);
 }
+
+#[test]
+fn a_replay_counts_a_row_once_whose_key_a_repair_or_a_reload_has_changed() {
+    let driver = driver("rows".into());
+    rows(&driver, "r", [(1, 50)]);
+
+    pipe(&driver, Some(1), json!({"op": "d", "source": {"snapshot": "incremental"}}));
+    rows(&driver, "r", [(2, 50)]);
+
+    truncate(&driver, true);
+    rows(&driver, "r", [(3, 50)]);
+
+    assert_eq!(changes(&driver), [(1, None), (3, Some(50))]);
+}
