@@ -53,7 +53,6 @@ def test_an_incident_is_one_problem_that_its_action_ends(
         problem = wait_for_problem(shop, expected)
 
         printed = shop.run("why")
-        print(printed)
         assert printed.count("What happened:") == 1
         assert expected.action in printed
 
@@ -73,7 +72,6 @@ def test_an_incident_is_one_problem_that_its_action_ends(
             follow(shop, problem["action"], expected.value)
 
         shop.expect_equal_data()
-        print(shop.run("why"))
         eventually(lambda: sorted(one["reports"][0]["id"].split("-")[0] for one in problems(shop)), expected.remaining.split(), shop.worker)
 
 

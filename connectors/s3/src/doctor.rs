@@ -93,7 +93,11 @@ pub(crate) fn remedy(store: &StoreSettings, error: &Error) -> Option<(&'static s
             (keys.bucket, format!("{bucket} retains this object, so write to another prefix, or set {}", keys.bucket))
         }
         ErrorKind::WrongRegion => (keys.region, format!("set {} to the bucket's region", keys.region)),
-        ErrorKind::Forbidden | ErrorKind::Unauthenticated(CredentialFault::Unstated) => {
+        ErrorKind::Forbidden => (
+            keys.access_key,
+            format!("check the quota of {bucket}, and that these credentials and their account may use it"),
+        ),
+        ErrorKind::Unauthenticated(CredentialFault::Unstated) => {
             (keys.access_key, format!("check that these credentials and their account may use {bucket}"))
         }
         ErrorKind::Transient(Outage::InvalidResponse) if has_endpoint && cloud == Cloud::S3 => (

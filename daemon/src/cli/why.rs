@@ -16,7 +16,7 @@ use levada_connect::{applications::ApplicationStatus, catalogue};
 use levada_connector_api::Diagnostic;
 use levada_env::time::{self, Duration};
 use levada_pipelines::explain;
-use levada_rest::v1::{CauseKind, Explanation};
+use levada_rest::v1::{CauseKind, ChangeLog, Explanation};
 use serde_json::{Value as Json, json};
 use std::fmt::Write;
 
@@ -245,5 +245,6 @@ fn is_unhealthy(health: &str) -> bool {
 
 /// Whether a finding is worth listing although its connector is healthy.
 fn needs_action(finding: &Diagnostic) -> bool {
-    finding.has_impact() || catalogue::is_notable(finding)
+    let explains_waiting_source = finding.kind == ChangeLog::NEEDS_RESYNC && finding.table.is_none();
+    finding.has_impact() || catalogue::is_notable(finding) || explains_waiting_source
 }

@@ -3,8 +3,8 @@
 use super::{
     grouping::{Group, for_all_tables},
     report::{
-        APPLICATION_LATE, APPLICATION_STOPPED, EARLIER_ROWS, FILE_WAITS, RESTARTED, Report, SHARED_FOLDER,
-        TARGET_MISMATCH,
+        APPLICATION_LATE, APPLICATION_STOPPED, EARLIER_ROWS, FILE_WAITS, LOST_HISTORY, RESTARTED, Report,
+        SHARED_FOLDER, TARGET_MISMATCH,
     },
     steps::{advice, command, dismissal, dismissing, edit, of_remedy, restart},
 };
@@ -121,6 +121,9 @@ fn without_remedy(report: &Report<'_>) -> Vec<Step> {
         _ if report.kind_name() == RESTARTED => {
             advice("Fix this error if it persists. The connector retries by itself.")
         }
+        _ if report.kind_name() == LOST_HISTORY => {
+            dismissal("Nothing can restore that history. Once its readers know, run", report)
+        }
         _ if catalogue::ends(&report.diagnostic).is_stored() => {
             dismissal("Once you have corrected or accepted this, run", report)
         }
@@ -134,7 +137,7 @@ fn without_remedy(report: &Report<'_>) -> Vec<Step> {
 fn after_halt(report: &Report<'_>) -> Vec<Step> {
     let circumstances = report.connector.circumstances;
     if let Some(key) = &circumstances.rejected_key {
-        return vec![edit("To set the current password, which also restarts the connector, run", report, key)];
+        return vec![edit("Put the right password in place of VALUE, and run", report, key)];
     }
 
     let needs_restart = report.cause == Some(CauseKind::Failed) && !circumstances.is_restarted;
@@ -147,6 +150,9 @@ fn after_halt(report: &Report<'_>) -> Vec<Step> {
         Some(CauseKind::Hung) => restart("If it does not continue soon, run", report, &[]),
         _ if !steps.is_empty() => advice("The connector then continues by itself."),
         Some(CauseKind::NoProgress) => command("To see what it waits for, run", report, "logs", &[]),
+        Some(CauseKind::Retrying) => {
+            advice("Check the service that the error names. Once it works, the connector continues by itself.")
+        }
         _ => advice("Fix this error. The connector then continues by itself."),
     });
     steps

@@ -7,6 +7,7 @@ use super::{
     wording::consequence,
 };
 use crate::v1::{Explanation, ReportSummary};
+use levada_table_sync::kinds::NEEDS_RESYNC;
 use std::collections::BTreeSet;
 
 /// The problems of these connectors, the most urgent first. Each report belongs to exactly one.
@@ -25,7 +26,10 @@ fn of_group(group: &Group<'_>) -> Explanation {
 
     let errors = if lead.is_halt() { lead.connector.check_errors } else { &[] };
     let errors = errors.iter().map(|error| error.summary.as_deref().unwrap_or(&error.message));
-    let details = group.similar.iter().map(|report| report.diagnostic.message.as_str()).chain(errors);
+
+    // Only its sinks report why a waiting source does not continue by itself.
+    let reasons = group.symptoms.iter().filter(|report| lead.is_halt() && report.diagnostic.kind == NEEDS_RESYNC);
+    let details = group.similar.iter().chain(reasons).map(|report| report.diagnostic.message.as_str()).chain(errors);
 
     let named = |report: &Report<'_>| ReportSummary {
         connector: report.connector.name.to_owned(),

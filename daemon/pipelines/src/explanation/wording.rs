@@ -30,13 +30,13 @@ pub(super) fn consequence(report: &Report<'_>) -> &'static str {
         _ if report.is_halt() => "New data is held up until this is fixed.",
         _ if report.is_being_repaired() => "Queries can miss rows or return outdated ones until the repair ends.",
         _ if *kind == TABLE_CHANGED => {
-            "Rows that were copied earlier can differ from the source until they are corrected."
+            "Rows that were copied before this change stay as they were until they are corrected."
         }
         _ if *kind == QUERY_CHANGED => "A query or view from before this change can return wrong rows.",
         _ if *kind == NOT_CURRENT => "Recent changes may not have arrived yet.",
-        _ if *kind == DiagnosticKind::TABLE_NOT_CAPTURED => "Changes to these rows do not reach the targets.",
+        _ if *kind == DiagnosticKind::TABLE_NOT_CAPTURED => "The targets do not get the changes that are not captured.",
         _ if [DiagnosticKind::TABLE_STOPPED, DiagnosticKind::TABLE_HELD].contains(kind) => {
-            "Changes to these rows are held up. Other tables continue."
+            "New changes are held up for each table that is named here."
         }
         _ => of_impact(kind.impact(), report.cause.is_some()),
     }

@@ -171,7 +171,7 @@ fn lost(from: Lsn, to: Lsn, micros: i64, now_micros: i64) -> String {
     let mut text = format!("changes between {from} and {to} are missing ({bytes} bytes of log");
     let seconds = now_micros.saturating_sub(micros) / 1_000_000;
     if micros > 0 && seconds >= 0 {
-        let _ = write!(text, ", the last stored one is {seconds} seconds old");
+        let _ = write!(text, "; the last stored change is {seconds} seconds old");
     }
     text.push(')');
     text

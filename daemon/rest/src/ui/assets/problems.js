@@ -31,8 +31,8 @@ function choiceBlock(steps, context, isRecommended) {
 }
 
 /** It stays open when the problem is drawn again, as it is each time that a duration in its text changes. */
-function foldedPart({ connectors, alternatives, reports }, context) {
-  const key = `${connectors[0]} ${reports[0].id}`;
+function foldedPart({ connectors, action, alternatives, reports }, context) {
+  const key = JSON.stringify([connectors, action, alternatives]);
   const onclick = () => context.unfolded.delete(key) || context.unfolded.add(key);
 
   return h("details", { open: context.unfolded.has(key) },
@@ -48,8 +48,8 @@ function problemItem(problem, context) {
   const part = (title, ...content) => [h("dt", {}, title), h("dd", {}, content)];
 
   return h("li", {}, h("dl.explanation", {},
-    part("What happened", h("strong", {}, `${connectors[0]}: `), withCode(summary),
-      limited(details, MAX_DETAILS, detail => h("div", {}, withCode(detail)))),
+    part("Where", connectors.join(", ")),
+    part("What happened", withCode(summary), limited(details, MAX_DETAILS, detail => h("div", {}, withCode(detail)))),
     part("Your data", consequence),
     part("What to do", choiceBlock(action, context, true), foldedPart(problem, context))));
 }
