@@ -5,7 +5,7 @@
 
 use super::nested_nulls::TextFields;
 use levada_connector_api::Value;
-use levada_formats::typing::{Census, Columns, RowBuilder, Rules};
+use levada_formats::typing::{Census, Column, Columns, EXTRA, RowBuilder, Rules};
 use std::{
     collections::{BTreeMap, VecDeque},
     mem,
@@ -88,6 +88,17 @@ impl Inference {
         }
         self.words.front().map_or("", |(_, word)| word)
     }
+}
+
+/// Whether the records of `census` have values that the first columns of their fields do not hold. The deletions with
+/// which an import repairs its odd cells have none.
+pub(super) fn needs_further_columns(columns: &Columns, census: &Census) -> bool {
+    let is_first = |column: &Column| column.second_of.is_none() && column.name != EXTRA;
+    let first: Vec<_> = columns.all().iter().filter(|column| is_first(column)).cloned().collect();
+
+    let mut needed = Columns::from(first);
+    needed.grow(census);
+    !needed.all().iter().all(is_first)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::{
     chain::Chain,
     column_log::ColumnLog,
     content::Rows,
-    inference::FileColumns,
+    inference::{FileColumns, needs_further_columns},
     partition::{OpenFile, Release},
     pool::Pool,
     record_keys::KeyWriter,
@@ -563,7 +563,9 @@ impl Worker {
             Some((topic, FileColumns::Shared(census, _))) => {
                 let retry_policy = RetryPolicy { shared, thread: self.number };
                 let columns = retry_policy.persist(|| shared.shared_columns(topic, &|columns| columns.grow(census)))?;
-                shared.report_columns(topic, &shared.column_log.latest(topic));
+                if needs_further_columns(&columns, census) {
+                    shared.report_columns(topic, &shared.column_log.latest(topic));
+                }
                 Ok(Some(Arc::new(RowBuilder::new(columns, census.rules()))))
             }
         }
