@@ -71,11 +71,13 @@ impl DataWriter {
                 }
             }
             // Write no statistics for UUIDs. Java compares their bounds as signed numbers, and would skip matching row
-            // groups.
+            // groups. They get no dictionary either, because Spark cannot read one before Iceberg 1.10.
             let descriptor = SchemaDescriptor::new(Arc::clone(&root));
             for (column, leaf) in columns.iter().zip(descriptor.columns()) {
                 if column.kind == Type::Uuid {
-                    settings = settings.set_column_statistics_enabled(leaf.path().clone(), EnabledStatistics::None);
+                    settings = settings
+                        .set_column_statistics_enabled(leaf.path().clone(), EnabledStatistics::None)
+                        .set_column_dictionary_enabled(leaf.path().clone(), false);
                 }
             }
         } else {

@@ -233,6 +233,16 @@ fn only_columns_with_repeated_values_get_a_dictionary() {
 }
 
 #[test]
+fn repeated_uuids_get_no_dictionary() {
+    let fixture = Fixture::new(Schema::new(vec![optional(1, "token", Type::Uuid)], Vec::new()), &[], &[]);
+    let rows = vec![vec![Value::Bytes(Bytes::from_static(&[7; 16]))]; 100];
+    let file = fixture.write(&rows).remove(0);
+
+    let footer = parquet_footer(&std::fs::read(&file.path).unwrap().into(), ReadLimits::default()).unwrap();
+    assert_eq!(footer.row_group(0).column(0).dictionary_page_offset(), None);
+}
+
+#[test]
 fn every_position_delete_has_its_path_across_batches_and_row_groups() {
     let fixture = Fixture::key_value(1, &[("write.parquet.row-group-size-bytes", "40000")]);
     let data = fixture.write(&[vec![Value::Int64(1), Value::Int64(1)]]).remove(0);
