@@ -10,6 +10,7 @@ use super::{
     naming::TableName,
     native,
     plan_cache::PlanCache,
+    renamed_fields::RenamedFields,
     retry::ErrorClass,
     route::Route,
     shared_tables::SharedTables,
@@ -262,6 +263,7 @@ pub(super) struct Planner<D: Catalog> {
     pub problems: Arc<Problems>,
     time_counts: TimeCounts,
     shared_tables: SharedTables,
+    renamed_fields: RenamedFields,
 }
 
 impl<D: Catalog> Planner<D> {
@@ -273,6 +275,7 @@ impl<D: Catalog> Planner<D> {
             problems,
             time_counts: TimeCounts::default(),
             shared_tables: SharedTables::default(),
+            renamed_fields: RenamedFields::default(),
         }
     }
 
@@ -391,6 +394,7 @@ impl<D: Catalog> Planner<D> {
         }
 
         self.time_counts.note(settings, &*table, &fields, &self.problems);
+        self.renamed_fields.note(settings, name, record, &self.problems);
         if let Some(report) = database.altered_values(&table, &fields) {
             self.problems.raise(report);
         }
