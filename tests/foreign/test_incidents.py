@@ -17,6 +17,7 @@ from test_changes import pg  # noqa: F401
 from test_changes_recovery import QUICK_RESTARTS
 from test_data_health import expect_health, health
 from test_ui import View, browser  # noqa: F401
+from view_oracle import CURRENT
 
 FURTHER = [incidents.added_default, incidents.lost_slot, incidents.wrong_password, incidents.full_bucket, incidents.dropped_key,
            incidents.database_down, incidents.rejected_row, incidents.edited_copy, incidents.unlogged_table]
@@ -92,3 +93,26 @@ def test_a_connector_is_not_healthy_between_failed_restarts(daemons: Any, pg: po
     pg.sql("ALTER ROLE app LOGIN")
     shop.order()
     shop.expect_equal_data()
+
+
+def test_a_column_that_is_renamed_out_of_a_sinks_selection_is_reported(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    shop = Shop(daemons(), pg)
+    shop.start()
+
+    pg.sql("ALTER TABLE orders RENAME amount TO total")
+    shop.order()
+    levada.wait_for(lambda: "no longer gets values for amount" in shop.run("why"), 60, lambda: shop.run("why"))
+
+
+@pytest.mark.slow
+def test_current_tables_have_no_history_to_lose(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    shop = Shop(daemons(), pg)
+    shop.start(has_warehouse=False)
+    assert shop.worker.create("current", CURRENT).status == 201
+    shop.sinks.append("current")
+    shop.expect_equal_data()
+
+    pg.sql("ALTER PUBLICATION levada_changes_shop DROP TABLE orders; UPDATE orders SET amount = 1")
+    levada.wait_for(lambda: "dismiss lake lost_history" in shop.run("why"), 90, lambda: shop.run("why"))
+    shop.expect_equal_data()
+    assert "dismiss current lost_history" not in shop.run("why")

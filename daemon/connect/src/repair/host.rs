@@ -139,8 +139,10 @@ impl RepairHost {
         let statuses = self.statuses();
         let (keys, findings) = statuses.read(|all| Gaps::of(all, sink)).refilled(sink, ids);
 
-        for finding in &findings {
-            statuses.put_gap(sink, finding);
+        if self.keeps_history(sink) {
+            for finding in &findings {
+                statuses.put_gap(sink, finding);
+            }
         }
         for key in keys {
             statuses.remove(key);
@@ -154,6 +156,11 @@ impl RepairHost {
         }
     }
 
+    /// Current tables have no history that could lack changes.
+    fn keeps_history(&self, sink: &str) -> bool {
+        self.monitor.profiles.get(sink).is_none_or(|profile| !profile.declaration.rows.keeps_current_rows)
+    }
+
     /// Stores the finding that the history of a topic, or of all tables of `source`, lacks changes, unless the sink has or
     /// had this one.
     pub(super) fn add_lost_history(&self, source: &str, sink: &str, topic: Option<&str>, occurrence: String) {
@@ -163,7 +170,7 @@ impl RepairHost {
         };
         let is_stored = self.statuses().read(|all| all.gaps(sink)).contains(&finding);
 
-        if !is_stored && !self.view().dismissals(sink).contains(&finding.id()) {
+        if self.keeps_history(sink) && !is_stored && !self.view().dismissals(sink).contains(&finding.id()) {
             self.statuses().put_gap(sink, &finding);
         }
     }

@@ -134,7 +134,12 @@ impl ErrorPolicy {
             _ => true,
         };
         if self.tolerance == Tolerance::All && tolerated {
-            metrics.recent.failed(failed.stage, &format!("{error} ({})", failed.position));
+            // A sink names the record or its table itself.
+            let text = match failed.stage {
+                Stage::TaskPut => error.to_string(),
+                _ => format!("{error} ({})", failed.position),
+            };
+            metrics.recent.failed(failed.stage, &text);
             if metrics.records_skipped.fetch_add(1, Ordering::Relaxed) == 0 {
                 tracing::warn!(
                     connector = %task.connector, task = task.task, stage = failed.stage.name(), error = %error,

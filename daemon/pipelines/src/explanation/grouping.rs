@@ -143,8 +143,15 @@ fn likeness<'a>(lead: &'a Report<'a>) -> Option<Likeness<'a>> {
         commands.push(widened.map_or_else(|| remedy.action.to_string(), |fix| fix.action().to_string()));
     }
 
+    let connector = match lead.connector.circumstances.sources.as_slice() {
+        _ if lead.cause == Some(CauseKind::ClusterUnavailable) => "",
+        // The source's own report ends before its sinks have written the rows that it has read again.
+        [source] if lead.diagnostic.kind == TABLE_INCOMPLETE => source.as_str(),
+        _ => lead.connector.name,
+    };
+
     Some(Likeness {
-        connector: if lead.cause == Some(CauseKind::ClusterUnavailable) { "" } else { lead.connector.name },
+        connector,
         kind: lead.kind_name(),
         is_cause: lead.cause.is_some(),
         has_failed: lead.cause == Some(CauseKind::Failed),

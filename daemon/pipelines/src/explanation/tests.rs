@@ -8,6 +8,7 @@ use levada_connect::{
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use levada_reconciler::{ChangedTable, OutdatedCopy};
+use levada_table_sync::kinds::TABLE_INCOMPLETE;
 
 #[derive(Default)]
 struct Connector {
@@ -79,6 +80,21 @@ fn a_changed_table_is_one_problem_with_the_gentlest_remedy() {
 #[test]
 fn the_table_of_another_source_is_another_problem() {
     assert_eq!(changed(1, &ChangedTable::default(), "other").len(), 2);
+}
+
+#[test]
+fn the_sinks_that_one_source_refills_have_one_problem() {
+    let sinks = [("lake", "shop"), ("current", "shop"), ("archive", "other")].map(|(name, source)| {
+        let report = Diagnostic::degraded("t is incomplete").with_kind(TABLE_INCOMPLETE).with_table("t");
+        let mut sink = Connector::new(name, CauseKind::Reported, &[report]);
+        sink.circumstances.sources = vec![source.to_owned()];
+        sink
+    });
+
+    let problems = explain(&sinks.each_ref().map(Connector::reports));
+
+    assert_eq!(problems.len(), 2);
+    assert_eq!(problems[0].connectors, ["lake", "current"]);
 }
 
 #[test]
