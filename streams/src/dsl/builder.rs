@@ -77,8 +77,12 @@ impl StreamsBuilder {
         let id = self.shared.borrow_mut().add_store(spec);
         let old = OldValues::new(Before::Source(id));
         let name = self.shared.borrow_mut().name(consumed.name.as_deref(), "KTABLE-SOURCE-");
-        let make = if consumed.formats.rows { cdc_table::<K, V> } else { table_source::<Option<K>, Option<V>> };
-        let table = place.add_named(&name, make(id, kind, old.clone()));
+        let make = if consumed.formats.rows {
+            cdc_table::<K, V>(id, kind, old.clone(), first_topic(&consumed), consumed.extractor.is_some())
+        } else {
+            table_source::<Option<K>, Option<V>>(id, kind, old.clone())
+        };
+        let table = place.add_named(&name, make);
         table.connect([id]);
         KTable::new(table, View::of_table(id, kind), old, None)
     }

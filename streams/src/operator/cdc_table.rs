@@ -25,6 +25,10 @@ use std::sync::Arc;
 struct CdcTable<K, V> {
     table: TableSource<Option<K>, Option<V>>,
     progress: Progress,
+    /// Reports that a repair has changed rows of this table.
+    correction: RowTag,
+    /// Whether a column gives each row its time.
+    has_row_times: bool,
     /// The scans of the queue and of the marks continue here, so that they do not step over removed entries.
     queue_cursor: Vec<u8>,
     mark_cursor: Vec<u8>,
@@ -70,7 +74,7 @@ impl<K: Serde, V: Serde> Operator for CdcTable<K, V> {
         }
 
         let is_finished = match signal {
-            TableSignal::Truncate => self.release(ctx, None)? && self.table.delete_rows(ctx, timestamp, None)?,
+            TableSignal::Truncate => self.release(ctx, None)? && self.table.delete_rows(ctx, timestamp, None, || ())?,
             TableSignal::EndRead(partition) => self.end_read(ctx, partition, timestamp)?,
             TableSignal::Reload => {
                 self.table.cursor.clear();
@@ -125,13 +129,19 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
     fn apply(&self, ctx: Context<'_>, mut row: Row<'_>, key: &K, envelope: Envelope) -> Result<(), ProcessError> {
         let new = row.value::<Option<V>>(ctx)?;
         let (Some(tag), Some(value)) = (envelope.tag, new) else {
+            if envelope.tag.is_some_and(|tag| tag.kind == RowKind::Absent) && self.table.stored(ctx, key)?.is_some() {
+                report_removal(ctx, self.correction);
+            }
             return ctx.with_envelope(Envelope { tag: None, ..envelope }, || self.table.update(ctx, row, key, new));
         };
+
+        // Keys need not be unique, so an equal insert is an event, unless a running read has forwarded it already.
+        let may_repeat = tag.kind != RowKind::Inserted || (self.progress.reload.is_some() && !self.has_row_times);
 
         let mut tag = forwarded_tag(ctx, Some(tag));
         let stored = self.table.stored(ctx, key)?;
         if let Some((old, written)) = &stored {
-            if is_same(ctx, old, value)? {
+            if may_repeat && is_same(ctx, old, value)? {
                 return Ok(());
             }
 
@@ -154,18 +164,24 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
 
     fn hold(&self, ctx: Context<'_>, row: Row<'_>, key: &K) -> Result<(), ProcessError> {
         let value = row.value::<Option<V>>(ctx)?.as_ref();
-        let tag = ctx.envelope().tag;
+        let mut tag = ctx.envelope().tag;
         let bytes = ctx.serialized(key, |key| Ok(key.to_vec()))?;
         let last = ctx.read_store(self.table.store, |store| QueuedChange::last_of(store, &bytes))?;
         let mut not_before = last.as_ref().map_or(0, QueuedChange::time);
         let mut offset = offset(ctx);
 
-        if tag.is_some() {
+        // An insert can repeat only a row that a read has delivered, and then takes its place.
+        let is_insert = tag.is_some_and(|tag| tag.kind == RowKind::Inserted);
+        let last_tag = last.as_ref().and_then(|last| RowTag::decode(last.tag));
+        let follows_read = last_tag.is_some_and(|tag| tag.kind == RowKind::Read);
+
+        if tag.is_some() && (follows_read || !is_insert) {
             let known = match &last {
                 Some(last) => last.update.new.clone(),
                 None => self.table.stored(ctx, key)?.map(|(stored, _)| stored),
             };
             if let (Some(known), Some(value)) = (&known, value)
+                && !is_insert
                 && is_same(ctx, known, value)?
             {
                 return Ok(());
@@ -176,6 +192,7 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
                 self.write(ctx, |notes| notes.dequeue(&last))?;
                 not_before = last.not_before;
                 offset = last.offset;
+                tag = tag.filter(|tag| tag.kind != RowKind::Absent);
             }
         }
 
@@ -205,6 +222,10 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
             let envelope = Envelope { tag: RowTag::decode(change.tag), ..Envelope::default() };
             if !ctx.read_store(self.table.store, |store| change.is_missing_from(store, reload))? {
                 ctx.isolated(|| self.apply(ctx, Row::new(&key, &value, *timestamp, headers), &key, envelope))?;
+            } else if let Some((_, written)) = self.table.stored(ctx, &key)? {
+                // No window has counted the row's last change, so this deletion needs no report.
+                let deletion = Row::new(&key, &(), written, Context::no_headers());
+                self.table.update(ctx, deletion, &key, &None)?;
             }
 
             self.write(ctx, |notes| notes.dequeue(change))?;
@@ -230,7 +251,8 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
 
         if self.progress.reload.is_some() {
             self.log_last(ctx);
-            if !self.table.delete_rows(ctx, timestamp, self.progress.reload)? {
+            let correction = self.correction;
+            if !self.table.delete_rows(ctx, timestamp, self.progress.reload, || report_removal(ctx, correction))? {
                 return Ok(false);
             }
         }
@@ -247,6 +269,14 @@ impl<K: Serde, V: Serde> CdcTable<K, V> {
 
 fn offset(ctx: Context<'_>) -> i64 {
     ctx.origin().map_or(0, |at| at.offset)
+}
+
+/// Windows keep a row that a repair removes, and count it twice if it has only got another key. That key can be in
+/// another task, and nothing links the two.
+fn report_removal(ctx: Context<'_>, correction: RowTag) {
+    if ctx.feeds_windows() {
+        ctx.reads().miscounted.borrow_mut().insert(correction);
+    }
 }
 
 /// Beyond the table, only windows and patterns need a tag, and only that of a read.
@@ -272,11 +302,17 @@ pub(crate) fn cdc_table<K: Serde, V: Serde>(
     store: StoreId,
     kind: StoreKind,
     old: Arc<OldValues>,
+    topic: &str,
+    has_row_times: bool,
 ) -> Make<dyn Operator> {
+    let correction = RowTag::new(RowKind::Corrected, topic);
+
     Arc::new(move || {
         Box::new(CdcTable::<K, V> {
             table: TableSource::new(store, kind, &old),
             progress: Progress::default(),
+            correction,
+            has_row_times,
             queue_cursor: Vec::new(),
             mark_cursor: Vec::new(),
         })

@@ -134,7 +134,7 @@ impl<K: Nullable, V: Nullable> TopicSource<K, V> {
             Operation::Read if self.extractor.is_some() => RowKind::Read,
             Operation::Read => RowKind::ReadWithoutTime,
             Operation::Create if self.formats.is_table && ctx.feeds_windows() => RowKind::Inserted,
-            Operation::Delete if self.is_sorted(ctx) => RowKind::Absent,
+            Operation::Delete if self.formats.is_table && ctx.feeds_windows() => RowKind::Absent,
             _ => return None,
         };
         Some(RowTag::new(kind, &ctx.origin()?.topic))

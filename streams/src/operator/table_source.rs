@@ -55,7 +55,7 @@ impl<K: Nullable, V: Nullable> Operator for TableSource<K, V> {
 
     fn signal(&mut self, ctx: Context<'_>, signal: TableSignal, timestamp: i64) -> Result<(), ProcessError> {
         let is_truncation = matches!(signal, TableSignal::Truncate | TableSignal::Reload);
-        if is_truncation && !self.delete_rows(ctx, timestamp, None)? {
+        if is_truncation && !self.delete_rows(ctx, timestamp, None, || ())? {
             ctx.repeat_record();
         }
         Ok(())
@@ -74,6 +74,7 @@ impl<K: Nullable, V: Nullable> TableSource<K, V> {
         ctx: Context<'_>,
         timestamp: i64,
         reload: Option<i64>,
+        on_deletion: impl Fn(),
     ) -> Result<bool, ProcessError> {
         if !self.is_kept {
             return Err(ctx.user_error(Box::new(NoStore)));
@@ -99,6 +100,8 @@ impl<K: Nullable, V: Nullable> TableSource<K, V> {
             }
 
             let Some((_, written)) = self.stored(ctx, key)? else { continue };
+            on_deletion();
+
             // A versioned table ignores a deletion that is older than its row.
             let row = Row::new(key, &(), timestamp.max(written), Context::no_headers());
             self.update(ctx, row, key, &None)?;

@@ -60,7 +60,7 @@ pub enum InputLoss {
     OtherPartitioner,
     /// Rows that the source has read from its table came too late for their windows, or reached a pattern out of order.
     UnorderedRows,
-    /// A repair has changed rows that windows or patterns had already counted.
+    /// A repair has changed or removed rows that windows or patterns had already counted.
     CorrectedRows,
 }
 

@@ -371,3 +371,43 @@ fn a_partial_match_is_logged_before_the_row_that_a_replay_would_skip() {
     assert_eq!(task.take_logged_last().unwrap().into_iter().collect::<Vec<_>>(), [0]);
     assert!(task.outputs().records().iter().any(|output| output.target == Target::Changelog(1)));
 }
+
+#[test]
+fn a_repair_that_removes_a_counted_row_is_reported_but_not_in_a_replay() {
+    let builder = StreamsBuilder::new();
+    let rows = builder.table::<Json<i64>, Json<i64>>(Consumed::cdc("rows").with_timestamps(|_| 5), "rows");
+    let pair = Pattern::begin("first", |_: &Json<i64>, _| true).next("second", |_, _| true);
+    rows.to_stream().detect(pair.within(Duration::from_secs(1)), "pairs", |_, _| 0_i64).to("out");
+    let topology = builder.build().unwrap();
+
+    let one = || Some(Bytes::from_static(b"1"));
+    let signal = |signal: TableSignal| (None, None, signal.headers().as_slice().to_vec());
+    let change = |kind, value: Option<Bytes>| {
+        let envelope = Envelope { tag: Some(RowTag::new(kind, "rows")), ..Envelope::default() };
+        (one(), value, envelope.wrap(&Headers::new()).as_slice().to_vec())
+    };
+
+    for removal in [signal(TableSignal::Reload), change(RowKind::Absent, None)] {
+        for is_replay in [false, true] {
+            let stores = topology.stores.iter().enumerate().map(|(id, spec)| {
+                let store = StateStore::open(id, spec.clone(), Box::new(MemoryStore::default())).unwrap();
+                StoreSlot::Own(Box::new(RefCell::new(store)))
+            });
+            let nodes = &topology.sub_topologies[1].nodes;
+            let mut task = Task::new(topology.task_spec(nodes), stores.collect(), 0, ErrorPolicy::default());
+            task.init().unwrap();
+
+            let input = task.add_input("rows-repartition".into(), 0, nodes[0]);
+            let start = is_replay.then(|| signal(TableSignal::Start(0)));
+            let insert = change(RowKind::Inserted, one());
+            let rest = [insert.clone(), insert, removal.clone(), signal(TableSignal::EndRead(0))];
+            for (offset, (key, value, headers)) in (0..).zip(start.into_iter().chain(rest)) {
+                task.add(input, Record { offset, timestamp: 5, key, value, headers }).unwrap();
+                while task.step(0).unwrap() {}
+            }
+
+            let reports = task.graph().reads.miscounted.take();
+            assert_eq!(reports.contains(&RowTag::new(RowKind::Corrected, "rows")), !is_replay);
+        }
+    }
+}

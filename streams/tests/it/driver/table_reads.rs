@@ -94,3 +94,14 @@ fn a_replay_counts_a_row_once_whose_key_a_repair_or_a_reload_has_changed() {
 
     assert_eq!(changes(&driver), [(1, None), (3, Some(50))]);
 }
+
+#[test]
+fn equal_inserts_are_events_except_one_that_a_read_has_delivered() {
+    let driver = driver("rows".into());
+    rows(&driver, "r", [(1, 50)]);
+    rows(&driver, "c", [(1, 50), (1, 50), (2, 51), (2, 52)]);
+    assert_eq!(changes(&driver), [(1, Some(50)), (1, Some(50)), (2, Some(51)), (2, Some(52))]);
+
+    rows(&driver, "c", [(2, 52), (2, 52)]);
+    assert_eq!(changes(&driver), [(2, Some(52)); 2]);
+}
