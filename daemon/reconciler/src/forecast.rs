@@ -71,27 +71,44 @@ fn finding(source: &str, course: &Course, affected: &Affected<'_>) -> Diagnostic
     } else {
         format!("Every other consumer, including {},", listed(&affected.sinks))
     };
-    let read = format!("source {source} will read all rows again, unless the target has those changes");
+    let read = format!("source {source} will read all rows again");
 
     let consequence = match course {
         Course::Rows => format!(
-            "{read}. {consumers} gets the rows too. No truncation is sent, except for a table that is empty or has \
+            "{read}. {consumers} gets the rows too in that case. No truncation is sent, except for a table that is empty or has \
              earlier rows in the target"
         ),
         Course::Truncation => format!(
-            "{read}. {consumers} gets a truncation and the rows, and has only a part of them meanwhile. The rows \
-             alone suffice only for a table with a key that needs no other repair"
+            "{read}. {consumers} gets a truncation and the rows in that case, and has only a part of them \
+             meanwhile. The rows alone suffice only for a table with a key that needs no other repair"
         ),
-        Course::Manual(reason) => format!(
-            "a new target will lack rows until you resynchronize source {source}. That is not automatic, because {reason}"
-        ),
+        Course::Manual(reason) => {
+            format!("it lacks rows until you resynchronize source {source}. That is not automatic, because {reason}")
+        }
     };
 
-    let text = format!("the first changes of {} have expired, so {consequence}", listed(&affected.tables));
+    let text = format!(
+        "the first changes of {} have expired. The target was not checked: if it has those changes, it needs \
+         nothing. Otherwise {consequence}",
+        listed(&affected.tables)
+    );
     Diagnostic::note(text).with_kind(LATE_SINK)
 }
 
 fn listed(names: &BTreeSet<&str>) -> String {
     let shown = names.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
     if names.len() > NAMED { format!("{shown} and {} more", names.len() - NAMED) } else { shown }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_finding_claims_that_the_target_lacks_rows() {
+        for course in [Course::Rows, Course::Truncation, Course::Manual("it is off".to_owned())] {
+            let message = finding("shop", &course, &Affected::default()).message;
+            assert!(message.contains("if it has those changes, it needs nothing. Otherwise"), "{message}");
+        }
+    }
 }
