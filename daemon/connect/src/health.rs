@@ -255,26 +255,27 @@ pub(crate) fn task_problems(number: usize, health: &TaskHealth) -> TaskProblems 
         let note = note.with_kind(SKIPPED_RECORDS).with_occurrence(format!("{total} since {since_ms}"));
         CauseKind::SkippedRecords.of(note.with_task(number))
     });
+    let stalled = stall(health).map(|cause| cause.kind.of(cause.diagnostic.with_task(number)));
     let causes = reported(Severity::Degraded).chain(losses(number, health));
     TaskProblems {
-        stalls: stall(number, health).into_iter().chain(reported(Severity::Stalled)).collect(),
+        stalls: stalled.into_iter().chain(reported(Severity::Stalled)).collect(),
         others: causes.chain(reported(Severity::Note)).chain(skipped).collect(),
     }
 }
 
-fn stall(number: usize, health: &TaskHealth) -> Option<Cause> {
+fn stall(health: &TaskHealth) -> Option<Cause> {
     if health.abandoned {
-        return Some(CauseKind::Hung.with(format!("task {number}: its thread hangs in connector code")));
+        return Some(CauseKind::Hung.with("its thread hangs in connector code".to_owned()));
     }
     if health.ended {
         return None;
     }
     if let Some((call, age)) = health.call.filter(|(_, age)| *age > SLOW_CALL) {
-        return Some(CauseKind::Hung.with(format!("task {number}: {call} has been running for {} s", age.as_secs())));
+        return Some(CauseKind::Hung.with(format!("{call} has been running for {} s", age.as_secs())));
     }
     if let Some(failing) = health.failing.iter().find(|failing| failing.since > RETRIED) {
         let FailingCall { call, since, error, .. } = failing;
-        let message = format!("task {number}: {call} has failed for {} s and is retried: {error}", since.as_secs());
+        let message = format!("{call} has failed for {} s and is retried: {error}", since.as_secs());
         return Some(CauseKind::Retrying.with(message));
     }
     let since = health.since_progress;
@@ -283,13 +284,12 @@ fn stall(number: usize, health: &TaskHealth) -> Option<Cause> {
     }
     if let Some(unread) = health.unread.filter(|unread| *unread > 0) {
         let unread = counted(unread, "record", "records");
-        let message = format!("task {number}: {unread} behind and no progress for {} s", since.as_secs());
+        let message = format!("{unread} behind and no progress for {} s", since.as_secs());
         return Some(CauseKind::NoProgress.with(message));
     }
     (health.in_flight_bytes > 0).then(|| {
         let bytes = health.in_flight_bytes;
-        let message =
-            format!("task {number}: {bytes} bytes wait for the log and no progress for {} s", since.as_secs());
+        let message = format!("{bytes} bytes wait for the log and no progress for {} s", since.as_secs());
         CauseKind::NoProgress.with(message)
     })
 }

@@ -92,13 +92,15 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
 
     // The worker sees only that a task stalls, while the connector knows why.
     if matches!(symptom.cause, Some(CauseKind::Hung | CauseKind::NoProgress | CauseKind::Retrying)) {
-        return other.severity == Severity::Stalled || cause.cause == Some(CauseKind::ClusterUnavailable);
+        let is_same_task = own.task.zip(other.task).is_none_or(|(own, other)| own == other);
+        return (other.severity == Severity::Stalled && is_same_task)
+            || cause.cause == Some(CauseKind::ClusterUnavailable);
     }
 
     match symptom.kind_name() {
         RETRYING_REJECTION | SLOT_UNWATCHED => cause.is_halt(),
         SLOT_LOST => cause.kind_name() == AWAITING_RESUMPTION,
-        _ if own.kind == DiagnosticKind::TABLE_STOPPED => cause.kind_name() == CONVERTER_MISMATCH,
+        _ if own.kind == DiagnosticKind::TABLE_STOPPED => stops_all_tables(cause),
         _ if own.kind == NOT_CURRENT => cause.is_halt() || other.kind == DiagnosticKind::TABLE_STOPPED,
         // A source also has the reports of its applications.
         _ if own.kind == TABLE_INCOMPLETE && other.kind == RESYNCHRONIZING => own.table == other.table,
@@ -109,6 +111,12 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
         }
         _ => is_gap(own) && own.remedies.is_empty() && other.kind == TABLE_INCOMPLETE && other.topic == own.topic,
     }
+}
+
+/// Whether it says that a sink cannot read the records of its only source.
+fn stops_all_tables(report: &Report<'_>) -> bool {
+    let is_named = |source: &String| report.diagnostic.occurrence.as_ref() == Some(source);
+    report.kind_name() == CONVERTER_MISMATCH && report.connector.circumstances.sources.iter().all(is_named)
 }
 
 /// Whether a report names a table, or its usual topic.

@@ -181,3 +181,28 @@ fn a_setting_of_the_server_needs_all_its_steps_and_then_a_restart() {
     assert_eq!(statements, [Some("A"), Some("B"), None]);
     assert_eq!(commands(&problems), ["levada connectors restart shop --failed"]);
 }
+
+#[test]
+fn a_stall_explains_only_the_retries_of_its_own_task() {
+    for (task, count) in [(0, 1), (1, 2)] {
+        let stop = Diagnostic::stalled("locked").with_kind(DiagnosticKind::TABLE_STOPPED);
+        let reports = [stop.with_task(0), Diagnostic::degraded("refused").with_task(task)];
+        let mut sink = Connector::new("lake", CauseKind::Reported, &reports);
+        sink.kinds[1] = CauseKind::Retrying;
+
+        assert_eq!(explain(&[sink.reports()]).len(), count);
+    }
+}
+
+#[test]
+fn a_converter_mismatch_hides_no_table_that_another_source_may_have() {
+    let kind = DiagnosticKind::new("converter_mismatch", Impact::WrongData);
+    let mismatch = Diagnostic::degraded("unreadable").with_kind(kind).with_occurrence("shop");
+    let stop = Diagnostic::degraded("stopped").with_kind(DiagnosticKind::TABLE_STOPPED);
+    let mut sink = Connector::new("lake", CauseKind::Reported, &[mismatch, stop]);
+
+    for (source, count) in [("shop", 1), ("other", 2)] {
+        sink.circumstances.sources.push(source.to_owned());
+        assert_eq!(explain(&[sink.reports()]).len(), count);
+    }
+}
