@@ -249,11 +249,8 @@ impl TableSink {
         self.target = Some(target);
 
         if let Err(failure) = outcome {
-            let text = format!(
-                "a former column could not be dropped, which is tried again: {}",
-                failure.of_table(&self.ident).message
-            );
-            self.findings.insert(UNDROPPED, Diagnostic::note(text));
+            let must_erase = services.settings.keys.erase_within_ms.is_some();
+            self.findings.insert(UNDROPPED, undropped(&failure.of_table(&self.ident).message, must_erase));
             self.binding.drop_failed_at = Some(now);
         }
     }
@@ -279,6 +276,18 @@ impl TableSink {
     }
 }
 
+/// The report of a failed drop. An erasure removes only the columns that have left the schema.
+fn undropped(error: &str, must_erase: bool) -> Diagnostic {
+    if !must_erase {
+        return Diagnostic::note(format!("a former column could not be dropped, which is tried again: {error}"));
+    }
+
+    Diagnostic::degraded(format!(
+        "a former column could not be dropped, so its values stay despite iceberg.maintenance.erase-within-ms. Fix \
+         this error, and the sink drops and erases it: {error}"
+    ))
+}
+
 /// The columns that identify the rows of a shape.
 fn id_fields(target: &Target, shape: &Shape, services: &Services) -> Result<Vec<Field>, Rejection> {
     let mut fields = Vec::new();
@@ -302,4 +311,16 @@ fn is_empty(target: &Target) -> Result<bool, Failure> {
         return Ok(last.kind == Kind::Truncate);
     }
     Ok(loaded(target.table.as_ref())?.live_files(&target.branch)?.data.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::undropped;
+    use levada_connector_api::Severity;
+
+    #[test]
+    fn a_refused_drop_degrades_only_a_sink_that_must_erase() {
+        assert_eq!(undropped("denied", true).severity, Severity::Degraded);
+        assert_eq!(undropped("denied", false).severity, Severity::Note);
+    }
 }
