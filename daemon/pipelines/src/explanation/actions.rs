@@ -43,6 +43,11 @@ pub(super) fn recommended(group: &Group<'_>) -> Vec<Step> {
         return choices(lead).concat();
     }
 
+    // Only a record or a restart checks a folder again, so an idle table would keep this report forever.
+    if lead.kind_name() == TARGET_MISMATCH && lead.diagnostic.topic.is_none() {
+        return vec![restart("Correct the target as described above, and then run", lead, &[])];
+    }
+
     // Their commands give up a target's earlier files or another sink, while the cause is usually a wrong path or mount.
     if [SHARED_FOLDER, TARGET_MISMATCH].contains(&lead.kind_name()) {
         return vec![advice("Correct the target as described above. The sink then continues by itself.")];

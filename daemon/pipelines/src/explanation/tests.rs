@@ -136,6 +136,14 @@ fn deleting_the_earlier_rows_of_a_target_is_only_an_alternative() {
 }
 
 #[test]
+fn a_restored_target_needs_a_restart_for_its_idle_tables() {
+    let kind = DiagnosticKind::new("target_mismatch", Impact::MissingData);
+    let lake = Connector::new("lake", CauseKind::Reported, &[Diagnostic::stalled("another target").with_kind(kind)]);
+
+    assert_eq!(commands(&explain(&[lake.reports()])), ["levada connectors restart lake"]);
+}
+
+#[test]
 fn a_thousand_tables_with_one_remedy_are_one_problem() {
     let stopped = |number| {
         Diagnostic::degraded(format!("t{number} has stopped"))
