@@ -78,5 +78,5 @@ fn a_refill_covers_a_later_report_only_of_the_same_start() {
     add_gap(&mut sink, "u", "other table", Some(7));
     adopt_gaps(&mut refill, &sink);
 
-    assert_eq!(Vec::from_iter(refill.gaps.into_keys()), ["of task", "of worker"]);
+    assert_eq!(refill.gaps.into_keys().collect::<Vec<_>>(), ["of task", "of worker"]);
 }
