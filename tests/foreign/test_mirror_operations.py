@@ -46,7 +46,8 @@ def test_a_mirror_is_listed_paused_edited_and_removed(shop):
     rules = ["--tables", ".*", "--exclude-tables", "audit.log", "--exclude-columns", "public.orders.card", "--mask-columns", "public.orders.buyer"]
     output = shop.mirror(url, *rules, "--schema-prefix", "eu_", "--verify-interval", "1d", "--wait")
     assert verified(output) == {"eu_public.orders": 3, "eu_public.empty": 0}
-    assert "REPLICA IDENTITY" not in output, "every selected table has a key"
+    assert output.count("ALTER TABLE ... REPLICA IDENTITY") == 1, "the advice on migrations names no table"
+    assert output.count("REPLICA IDENTITY") == 1, "every selected table has a key"
     assert copy("SELECT * FROM eu_public.orders WHERE id = 1") == f"1|tea|{MASK}"
     assert re.search(rf"^{shop.name} .* 2 streaming", shop.levada("mirrors"), re.MULTILINE)
     until(shop, lambda: {table["verdict"] for table in status(shop)["tables"]} == {"equal"})
