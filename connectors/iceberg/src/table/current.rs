@@ -319,7 +319,7 @@ mod tests {
     use levada_connector_api::Severity;
 
     #[test]
-    fn a_refused_drop_degrades_only_a_sink_that_must_erase() {
+    fn a_rejected_drop_degrades_only_a_sink_that_must_erase() {
         assert_eq!(undropped("denied", true).severity, Severity::Degraded);
         assert_eq!(undropped("denied", false).severity, Severity::Note);
     }

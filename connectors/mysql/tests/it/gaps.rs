@@ -144,6 +144,8 @@ fn a_reset_binlog_is_a_gap(server: &Server) {
     server.reset(TABLES);
     let mut run = Run::streaming(server, &[]);
     run.task.task.stop();
+    let mut unaware = Run::streaming(server, &[]);
+    unaware.task.task.stop();
     server.sql("DO SLEEP(1)");
     reset();
     run.restart(&[]);
@@ -151,6 +153,12 @@ fn a_reset_binlog_is_a_gap(server: &Server) {
     server.run("INSERT INTO other SELECT n, n FROM numbers WHERE n <= 2000");
     run.restart(&[]);
     let error = run.error();
+    assert!(error.contains("has grown past it since"), "{error}");
+    run.task.task.stop();
+
+    // This source has never seen the short binlog.
+    unaware.restart(&[]);
+    let error = unaware.error();
     assert!(error.contains("the binlog was reset"), "{error}");
 }
 
