@@ -97,7 +97,7 @@ async fn progress_is_available_for_known_connectors() {
     api.get("/v1/connectors/none/progress").await.is_error(404, "none");
     api.source("s").await;
     let body = api.get("/v1/connectors/s/progress").await.json();
-    assert_eq!(keys(&body), ["name", "lag_records", "tasks"]);
+    assert_eq!(keys(&body), ["name", "lag_records", "tasks", "topic_records"]);
     assert_eq!(body["tasks"].as_array().unwrap().len(), 1);
     assert_eq!(body["tasks"][0]["progress"], Value::Null, "fakes tell nothing");
 }
