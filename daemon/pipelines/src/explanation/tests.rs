@@ -194,7 +194,7 @@ fn a_setting_of_the_server_needs_all_its_steps_and_then_a_restart() {
 fn a_stall_explains_only_the_retries_of_its_own_task() {
     for (task, count) in [(0, 1), (1, 2)] {
         let stop = Diagnostic::stalled("locked").with_kind(DiagnosticKind::TABLE_STOPPED);
-        let reports = [stop.with_task(0), Diagnostic::degraded("refused").with_task(task)];
+        let reports = [stop.with_task(0), Diagnostic::degraded("rejected").with_task(task)];
         let mut sink = Connector::new("lake", CauseKind::Reported, &reports);
         sink.kinds[1] = CauseKind::Retrying;
 
