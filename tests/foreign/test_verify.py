@@ -6,6 +6,7 @@ import pty
 import sqlite3
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 import requests
@@ -113,6 +114,18 @@ def pipe(server, daemons, unique):
 
 def rows(table, key="id"):
     return [(row["kind"], row["key"][key], row["columns"]) for row in table["rows"]]
+
+
+def test_the_target_converts_values_once_for_the_probe_and_once_for_the_scan(pipe):
+    table = "CREATE TABLE hosts (id int PRIMARY KEY, address inet)"
+    pipe.source(f"{table}; INSERT INTO hosts VALUES (1, '192.0.2.1'), (2, '192.0.2.2')")
+    pipe.target(f"{table}; ALTER DATABASE {pipe.name}_copy SET log_statement = 'all'")
+    pipe.capture()
+    pipe.copy()
+
+    pipe.verify(0)
+    statements = Path(pipe.server.home, "log").read_text().splitlines()
+    assert sum("statement: SELECT CAST(" in line and "192.0.2." in line for line in statements) == 2
 
 
 def test_under_writes_it_finds_exactly_the_damaged_rows_and_repairs_them(pipe, tmp_path):

@@ -132,6 +132,7 @@ pub(super) fn open<D: Verify>(dialect: Dialect, config: &Config) -> Result<Box<d
         last_mapped: None,
         unchecked: VecDeque::new(),
         checked: HashMap::new(),
+        last_evaluated: None,
         scratch: Vec::new(),
         database,
     };
@@ -181,6 +182,8 @@ struct Projector<D: Verify> {
     unchecked: VecDeque<String>,
     /// The results of those that were read together with another one.
     checked: HashMap<String, Vec<CatalogFinding>>,
+    /// The last query for cells, and its result. The probe of a table maps the same row four times.
+    last_evaluated: Option<(String, Row)>,
     scratch: Vec<u8>,
 }
 
@@ -309,19 +312,15 @@ impl<D: Verify> Projector<D> {
     /// Fills in cells. Returns false if the database rejects one of several values.
     async fn compute(&mut self, cells: &[Pending], effects: &mut [(usize, Effect)]) -> DriverResult<bool, D> {
         let sql = format!("SELECT {}", cells.iter().map(|cell| cell.sql.as_str()).collect::<Vec<_>>().join(", "));
-        let mut connection = self.connection().await?;
-        let values = match D::evaluate(&mut connection, sql, cells.len()).await {
-            Err(error) if !is_about_row(&error) => return Err(error),
-            values => values,
-        };
-        self.connection.keep(connection);
-        if values.is_err() && cells.len() > 1 {
+        let values = self.evaluate(sql, cells.len()).await?;
+        if values.is_none() && cells.len() > 1 {
             return Ok(false);
         }
+
         for (index, cell) in cells.iter().enumerate() {
             let effect = &mut effects[cell.effect].1;
             let (Effect::Write(layout, row) | Effect::Delete(layout, row)) = effect else { continue };
-            if let Ok(values) = &values {
+            if let Some(values) = &values {
                 row.set(cell.cell, values.get(index));
             } else {
                 // The server's message would quote the value.
@@ -330,6 +329,28 @@ impl<D: Verify> Projector<D> {
             }
         }
         Ok(true)
+    }
+
+    /// The `width` values of a query, or `None` if the database rejects one.
+    async fn evaluate(&mut self, sql: String, width: usize) -> DriverResult<Option<Row>, D> {
+        if let Some((_, values)) = self.last_evaluated.as_ref().filter(|(last, _)| *last == sql) {
+            return Ok(Some(values.clone()));
+        }
+
+        // A huge value is not worth its copies.
+        let query = (sql.len() <= MAX_QUERY_BYTES).then(|| sql.clone());
+
+        let mut connection = self.connection().await?;
+        let values = match D::evaluate(&mut connection, sql, width).await {
+            Err(error) if !is_about_row(&error) => return Err(error),
+            values => values.ok(),
+        };
+        self.connection.keep(connection);
+
+        if let (Some(query), Some(values)) = (query, &values) {
+            self.last_evaluated = Some((query, values.clone()));
+        }
+        Ok(values)
     }
 
     async fn effect(
