@@ -1,13 +1,18 @@
 """`levada verify` on the files of `preset=changes`, in a directory and in a bucket."""
 import concurrent.futures
 import json
+import os
 import re
 import shlex
 import shutil
+import time
+import urllib.parse
 
 import duckdb
+import pyarrow.parquet
 import pytest
 
+import iceberg_servers
 from change_files import current_rows, eventually
 from test_changes import FILES, SINK, create, database, pg, source  # noqa: F401
 from test_changes_edges import cli
@@ -16,6 +21,7 @@ from test_s3 import bucket, store  # noqa: F401
 # No timer closes a file, so a run ends only if the sink commits on demand.
 LAKE = FILES | {"path": "lake", "rotate.schedule.interval.ms": "86400000"}
 EQUAL = 0
+INCONCLUSIVE = 1
 DIFFERENT = 4
 
 
@@ -205,6 +211,16 @@ def test_a_large_table_is_equal_under_writes_and_a_dropped_one_is_left_out(daemo
     eventually(lambda: cli(daemon, "verify", "lake").returncode, EQUAL, worker)
 
 
+def merge(*contents):
+    """One Parquet file with the rows of several, and with the link of the first."""
+    files = [pyarrow.parquet.ParquetFile(pyarrow.BufferReader(content)) for content in contents]
+    rows = pyarrow.concat_tables([file.read() for file in files], promote_options="default")
+
+    merged = pyarrow.BufferOutputStream()
+    pyarrow.parquet.write_table(rows.replace_schema_metadata(files[0].metadata.metadata), merged)
+    return merged.getvalue().to_pybytes()
+
+
 def test_rows_that_were_merged_into_a_file_before_the_truncation_count(daemons, pg, tmp_path):  # noqa: F811
     pg.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (9)")
     daemon = daemons()
@@ -215,23 +231,57 @@ def test_rows_that_were_merged_into_a_file_before_the_truncation_count(daemons, 
     assert counts(verify(daemon, EQUAL)) == {"t": 2}
 
     first, *_, last = sorted(daemon.directory.glob("lake/shop.public.t/*.parquet"))
-    merged = tmp_path / "merged.parquet"
-    duckdb.read_parquet([str(first), str(last)], union_by_name=True).write_parquet(str(merged))
-    merged.replace(first)
+    written = first.stat()
+    first.write_bytes(merge(first.read_bytes(), last.read_bytes()))
     last.unlink()
     assert counts(verify(daemon, EQUAL)) == {"t": 2}
 
+    # This rewrite keeps the file's time instead of its link.
+    merged = tmp_path / "merged.parquet"
+    duckdb.read_parquet(str(first)).write_parquet(str(merged))
+    merged.replace(first)
+    os.utime(first, ns=(written.st_atime_ns, written.st_mtime_ns))
+    assert counts(verify(daemon, EQUAL)) == {"t": 2}
 
-def test_the_objects_before_a_truncation_are_not_read(daemons, pg, store, bucket):  # noqa: F811
-    pg.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 9)")
+
+def test_an_object_before_a_truncation_is_downloaded_only_if_it_was_rewritten(daemons, pg, store, bucket):  # noqa: F811
+    def forward(request):
+        if request.method == "GET":
+            downloads.add(urllib.parse.unquote(request.path.partition("?")[0]).removeprefix(f"/{bucket}/"))
+        return request.forward()
+
+    def keys():
+        return [found["Key"] for found in store.list_objects_v2(Bucket=bucket, Prefix="shop")["Contents"]]
+
+    def read(key):
+        return store.get_object(Bucket=bucket, Key=key)["Body"].read()
+
+    downloads = set()
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 12)")
     daemon = daemons()
-    start(daemon, pg, lake=SINK | {"connector.class": "S3Sink", "s3.bucket.name": bucket, "store.url": store.meta.endpoint_url,
-                                   "aws.access.key.id": "key", "aws.secret.access.key": "secret", "flush.size": "1"})
-    assert counts(verify(daemon, EQUAL)) == {"t": 9}
+    with iceberg_servers.proxy(store.meta.endpoint_url, forward) as url:
+        start(daemon, pg, lake=SINK | {"connector.class": "S3Sink", "s3.bucket.name": bucket, "store.url": url, "flush.size": "1",
+                                       "aws.access.key.id": "key", "aws.secret.access.key": "secret", "resync.automatic": "false"})
+        assert counts(verify(daemon, EQUAL)) == {"t": 12}
 
-    for earlier in store.list_objects_v2(Bucket=bucket, Prefix="shop")["Contents"]:
-        store.put_object(Bucket=bucket, Key=earlier["Key"], Body=b"unreadable")
-    pg.sql("TRUNCATE t; INSERT INTO t VALUES (1), (2)")
+        # The objects' times stay in order, so only the metadata shows this damage.
+        *intact, damaged = keys()
+        store.put_object(Bucket=bucket, Key=damaged, Body=b"unreadable")
+        pg.sql("TRUNCATE t; INSERT INTO t VALUES (1)")
+        downloads.clear()
+        assert damaged in verify(daemon, INCONCLUSIVE)["t"]["reason"]
 
-    table = verify(daemon, EQUAL)["t"]
-    assert (table["target_rows"], table["completeness"]) == (2, "whole")
+        store.delete_object(Bucket=bucket, Key=damaged)
+        table = verify(daemon, EQUAL)["t"]
+        assert (table["target_rows"], table["completeness"]) == (1, "whole")
+        assert downloads & {*intact, damaged} == {damaged}
+
+        # This merge keeps all metadata, so only its time shows it. The listing has whole seconds.
+        time.sleep(1)
+        first, *_, last = keys()
+        metadata = store.head_object(Bucket=bucket, Key=first)["Metadata"]
+        store.put_object(Bucket=bucket, Key=first, Body=merge(read(first), read(last)), Metadata=metadata)
+        store.delete_object(Bucket=bucket, Key=last)
+
+        assert counts(verify(daemon, EQUAL)) == {"t": 1}
+        assert downloads & set(intact) == {first}

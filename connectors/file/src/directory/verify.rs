@@ -9,6 +9,7 @@ use std::{
     io::{self, ErrorKind},
     ops::ControlFlow,
     path::Path,
+    time::UNIX_EPOCH,
 };
 
 impl StoredFiles for Directory {
@@ -18,7 +19,8 @@ impl StoredFiles for Directory {
 
         let mut outcome = Ok(());
         let listed = self.list(prefix, &mut |name| {
-            outcome = each(StoredFile { name: name.to_owned(), ..StoredFile::default() });
+            let modified_ms = modified_ms(&self.root.join(relative(name)));
+            outcome = each(StoredFile { name: name.to_owned(), modified_ms, ..StoredFile::default() });
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
 
@@ -37,6 +39,11 @@ impl StoredFiles for Directory {
     fn attributes(&self, name: &str) -> Result<Option<Existing>> {
         self.inspect(name).map_err(|error| ConnectorError::fatal(error.to_string()))
     }
+}
+
+fn modified_ms(path: &Path) -> Option<i64> {
+    let modified = fs::metadata(path).ok()?.modified().ok()?;
+    i64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()
 }
 
 fn open(path: &Path) -> Result<File> {

@@ -61,8 +61,8 @@ impl StoredFiles for StoredObjects {
             let listing = self.client.list(&(), prefix, &page);
             let listing = listing.map_err(|error| doctor::explained(&self.store, error))?;
 
-            for Listed { key, size, version, .. } in listing.objects {
-                each(StoredFile { name: key, size, version })?;
+            for Listed { key, size, version, modified } in listing.objects {
+                each(StoredFile { name: key, size, version, modified_ms: (modified > 0).then_some(modified) })?;
             }
             next = listing.next;
         }
@@ -70,7 +70,7 @@ impl StoredFiles for StoredObjects {
     }
 
     fn open_file(&self, file: &StoredFile) -> Result<File> {
-        let StoredFile { name, size, version } = file.clone();
+        let StoredFile { name, size, version, .. } = file.clone();
         self.download(&Listed { key: name, size, version, modified: 0 })
     }
 

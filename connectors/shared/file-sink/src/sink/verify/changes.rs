@@ -130,6 +130,12 @@ impl<'a> StoredChanges<'a> {
         self.last_truncation
     }
 
+    /// Repeats the last truncation, which changes nothing. Only an error of `each` shows that the run was cancelled.
+    pub(super) fn check_cancelled(&mut self) -> Result<()> {
+        let Some(offset) = self.last_truncation else { return Ok(()) };
+        (self.each)(offset, LoggedChange::Truncate)
+    }
+
     /// Fails if the changes do not show which rows are current.
     pub fn finish(self, added: &AddedColumns) -> Result<()> {
         if self.last_update_without_old_row > self.last_truncation {

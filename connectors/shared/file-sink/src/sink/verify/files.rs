@@ -5,7 +5,7 @@ use levada_connector_api::{ConnectorError, Result};
 use std::{fs::File, thread};
 
 /// The limits of the downloads that run together. They share a disk with the broker's logs (invariant 10).
-const MAX_DOWNLOADS: usize = 8;
+pub(super) const MAX_DOWNLOADS: usize = 8;
 const MAX_DOWNLOAD_BYTES: u64 = 256 << 20;
 
 /// A file in a listing.
@@ -17,6 +17,8 @@ pub struct StoredFile {
     pub size: Option<u64>,
     /// Changes with its content. Empty if the listing has none.
     pub version: String,
+    /// When it was last written, in milliseconds since the epoch by the target's clock.
+    pub modified_ms: Option<i64>,
 }
 
 /// The complete files of a directory or a bucket.
@@ -43,6 +45,20 @@ pub(super) fn download_count(next: &[StoredFile], read: usize) -> usize {
         bytes <= MAX_DOWNLOAD_BYTES
     };
     next.iter().take(read.min(MAX_DOWNLOADS)).take_while(fits).count().max(1)
+}
+
+/// Splits the `earlier` files, which are sorted from the last position to the first, into those that are no newer than
+/// any file after them, and the others. The sink completes its files in order, so the others may have been rewritten.
+pub(super) fn split_by_write_order(later: &[StoredFile], earlier: &[StoredFile]) -> (Vec<StoredFile>, Vec<StoredFile>) {
+    let mut oldest_ms = later.iter().filter_map(|file| file.modified_ms).min();
+
+    earlier.iter().cloned().partition(|file| {
+        let is_in_order = file.modified_ms.is_some() && file.modified_ms <= oldest_ms;
+        if is_in_order {
+            oldest_ms = file.modified_ms;
+        }
+        is_in_order
+    })
 }
 
 /// Calls `open` for all files at once.
@@ -78,5 +94,18 @@ mod tests {
 
         assert_eq!([0, 1, 2, 4, 99].map(|read| download_count(&files(Some(1)), read)), [1, 1, 2, 4, 8]);
         assert_eq!([Some(100 << 20), Some(1 << 30), None].map(|size| download_count(&files(size), 99)), [2, 1, 1]);
+    }
+
+    #[test]
+    fn a_file_that_is_newer_than_a_later_one_or_has_no_time_is_out_of_order() {
+        let file = |modified_ms| StoredFile { modified_ms, ..StoredFile::default() };
+        let earlier = [Some(8), Some(7), Some(3), Some(5), None, Some(2)].map(file);
+
+        let (_, others) = split_by_write_order(&[Some(7), Some(9)].map(file), &earlier);
+        let times: Vec<_> = others.iter().map(|other| other.modified_ms).collect();
+        assert_eq!(times, [Some(8), Some(5), None]);
+
+        let (in_order, _) = split_by_write_order(&[file(None)], &earlier);
+        assert!(in_order.is_empty());
     }
 }

@@ -1,8 +1,9 @@
-//! Reads the changes in a table's files, from the newest back to the last truncation.
+//! Reads the changes in a table's files, from the newest back to the last truncation, and in the earlier files that
+//! another program has rewritten.
 
 use super::{
     changes::{Image, StoredChanges},
-    files::{StoredFile, StoredFiles, download_count, open_all},
+    files::{MAX_DOWNLOADS, StoredFile, StoredFiles, download_count, open_all, split_by_write_order},
     links::Links,
     rows::{Fields, Picker, RowFormat},
     shape::AddedColumns,
@@ -41,7 +42,8 @@ impl Scan<'_> {
 
         for (index, file) in listed.iter().enumerate() {
             if index >= needed {
-                return self.check_earlier(&listed[index..]);
+                let first_named = listed.partition_point(|file| self.start(file).is_none());
+                return self.read_rewritten(&listed[first_named..index], &listed[index..]);
             }
             if opened.len() == 0 {
                 let count = if files.is_remote() { download_count(&listed[index..needed], index) } else { 1 };
@@ -49,11 +51,8 @@ impl Scan<'_> {
             }
             let Some((content, stored_link)) = opened.next().transpose()? else { break };
 
-            let (reader, link) = format.reader(content).map_err(|error| unreadable(file, &error))?;
-            let link = link.or(stored_link);
+            let link = self.read_file(file, content, stored_link)?;
             let start = self.start(file);
-            let rows = self.read_rows(file, reader)?;
-            self.links.add(start, link, rows);
 
             let earlier_end = link.map(|link| link.previous_end).or(start.filter(|_| self.is_sequential));
             if let (Some(start), Some(end), Some(truncation)) = (start, earlier_end, self.changes.last_truncation())
@@ -85,24 +84,49 @@ impl Scan<'_> {
         Some(self.names.as_ref()?.parse(&file.name)?.1)
     }
 
-    /// A view opens the files before a truncation too, and fails at a damaged one. That is not worth their download.
-    fn check_earlier(&mut self, skipped: &[StoredFile]) -> Result<()> {
-        if self.files.is_remote() {
-            return Ok(());
+    /// Reads those of the files before a truncation that may not be as the sink wrote them. A view opens them too, so it
+    /// fails at a damaged one, and sees the later rows that a user has merged into one.
+    ///
+    /// Neither sign of a rewrite is enough alone. Some tools keep a file's metadata, and the times do not show a rewrite
+    /// that preceded the next file.
+    fn read_rewritten(&mut self, later: &[StoredFile], earlier: &[StoredFile]) -> Result<()> {
+        let Self { files, format, .. } = *self;
+        let (in_order, mut rewritten) = split_by_write_order(later, earlier);
+
+        for group in in_order.chunks(MAX_DOWNLOADS) {
+            self.changes.check_cancelled()?;
+
+            let results = open_all(group, |file| lacks_sink_metadata(files, format, file));
+            for (file, lacks_metadata) in group.iter().zip(results) {
+                if lacks_metadata? {
+                    rewritten.push(file.clone());
+                }
+            }
         }
 
-        for file in skipped {
-            let (content, stored_link) = open(self.files, self.format, file)?;
-            let (reader, link) = self.format.reader(content).map_err(|error| unreadable(file, &error))?;
+        let mut rest = rewritten.as_slice();
+        while !rest.is_empty() {
+            let (group, others) = rest.split_at(download_count(rest, MAX_DOWNLOADS));
+            rest = others;
 
-            // A user may have merged the last files into one without a link, and no later file shows their absence.
-            if link.or(stored_link).is_none() {
-                let start = self.start(file);
-                let rows = self.read_rows(file, reader)?;
-                self.links.add(start, None, rows);
+            let results = open_all(group, |file| open(files, format, file));
+            for (file, opened) in group.iter().zip(results) {
+                let (content, stored_link) = opened?;
+                self.read_file(file, content, stored_link)?;
             }
         }
         Ok(())
+    }
+
+    /// Adds a file's changes and its link, and returns that link.
+    fn read_file(&mut self, file: &StoredFile, content: File, stored_link: Option<Link>) -> Result<Option<Link>> {
+        let (reader, link) = self.format.reader(content).map_err(|error| unreadable(file, &error))?;
+        let link = link.or(stored_link);
+
+        let start = self.start(file);
+        let rows = self.read_rows(file, reader)?;
+        self.links.add(start, link, rows);
+        Ok(link)
     }
 
     /// Passes the changes of one file, and returns the range of their positions.
@@ -150,6 +174,19 @@ fn open(files: &dyn StoredFiles, format: RowFormat, file: &StoredFile) -> Result
     let content = files.open_file(file)?;
     let attributes = if format == RowFormat::Parquet { None } else { files.attributes(&file.name)? };
     Ok((content, attributes.and_then(|attributes| attributes.range?.link)))
+}
+
+/// Whether a file lacks what the sink stores with each of its own. It downloads nothing.
+fn lacks_sink_metadata(files: &dyn StoredFiles, format: RowFormat, file: &StoredFile) -> Result<bool> {
+    // On S3, GCS and Azure, an upload replaces the object's metadata. An object that has just expired affects no view.
+    if files.is_remote() {
+        return Ok(files.attributes(&file.name)?.is_some_and(|attributes| attributes.start_time.is_none()));
+    }
+
+    // A local file keeps its attributes when it is overwritten in place, so it is opened.
+    let (content, stored_link) = open(files, format, file)?;
+    let (_, link) = format.reader(content).map_err(|error| unreadable(file, &error))?;
+    Ok(link.or(stored_link).is_none())
 }
 
 fn number(cell: Cell<'_>) -> Option<i64> {
