@@ -46,7 +46,7 @@ pub use json::{DecimalFormat, JsonOptions, write_json};
 pub use native_type::{CHECKED_PRECISION, Clock, NESTED_JSON, NativeType, TimeUnit, is_json};
 #[cfg(feature = "parquet")]
 pub use parquet::{
-    ByteValues, ParquetCodec, ParquetColumns, ParquetFields, ParquetLayout, ParquetOptions, ParquetReader, ParquetRows,
+    ByteValues, ParquetCodec, ParquetColumns, ParquetField, ParquetLayout, ParquetOptions, ParquetReader, ParquetRows,
     ParquetSplitter, Unsigned64, check_parquet_pages, is_sample_distinct, parquet_footer, without_panic,
 };
 pub use read::{ReadFormat, decompressed, detected, value_of};

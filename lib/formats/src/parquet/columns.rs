@@ -8,7 +8,10 @@ use super::{
     segment::{BATCH_ROWS, Segment, Values, put_count, take_count, wrong_type},
 };
 use crate::{FormatError, Result};
-use levada_connector_api::{Field, Schema, block::ValueRef};
+use levada_connector_api::{
+    Schema,
+    block::{StructRef, ValueRef},
+};
 use levada_pool::Job;
 use parquet::{
     column::writer::ColumnWriter,
@@ -16,7 +19,7 @@ use parquet::{
     file::{properties::WriterPropertiesPtr, writer::SerializedFileWriter},
     schema::types::ColumnDescPtr,
 };
-use std::{iter::Zip, mem, slice, sync::Arc};
+use std::{mem, sync::Arc};
 
 /// The memory of a column with one value: the column itself, and its smallest allocations.
 const COLUMN_BYTES: usize = size_of::<Column>() + 64;
@@ -42,20 +45,50 @@ struct Column {
     early: Option<Box<EarlyChunk>>,
 }
 
-/// Takes the fields of one row, in the order of its schema.
-pub struct ParquetFields<'a> {
-    columns: &'a mut Columns,
-    remaining: Zip<slice::Iter<'a, (String, Node)>, slice::Iter<'a, Field>>,
+/// Takes the values that consecutive rows have in one field.
+pub struct ParquetField<'a> {
+    schema: &'a Schema,
+    destination: Destination<'a>,
+    /// The number of values so far.
+    count: usize,
 }
 
-impl ParquetFields<'_> {
-    /// Adds the next field. `None` if its column cannot hold the value.
+/// Where the values of a field go. It is looked up once for all rows.
+enum Destination<'a> {
+    /// The field's only column, and [`Columns::bytes`].
+    Leaf(&'a mut Column, &'a mut usize),
+    /// The columns of a struct, a list or a map.
+    Nested(&'a mut Columns, &'a Node),
+}
+
+impl ParquetField<'_> {
+    /// Adds the value of the next row. `None` if the field cannot hold it.
     ///
     /// Values are passed down by reference. One is written field by field, so a wide copy would stall on those writes.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it runs for each value, and a call costs more than adding a number")]
     pub fn push(&mut self, value: &ValueRef<'_>) -> Option<()> {
-        let ((_, node), field) = self.remaining.next()?;
-        self.columns.field(node, &field.schema, value, 0, 0).ok()
+        self.count += 1;
+        let (column, bytes) = match &mut self.destination {
+            Destination::Leaf(column, bytes) => (&mut **column, &mut **bytes),
+            Destination::Nested(columns, node) => return columns.value(node, self.schema, value, 0, 0).ok(),
+        };
+
+        let definition = column.leaf.definition;
+        *bytes += match value {
+            ValueRef::Null if definition > 0 => column.level(0, 0),
+            ValueRef::Null => column.push_default(self.schema)?,
+            _ => column.open.values.push(value).ok()? + column.level(definition, 0),
+        };
+        Some(())
+    }
+
+    /// Adds the value that each row has at `index`, unchanged.
+    pub fn copy(&mut self, rows: &[StructRef<'_>], index: usize) -> Option<()> {
+        for row in rows {
+            self.push(row.get(index).as_ref()?)?;
+        }
+        Some(())
     }
 }
 
@@ -121,35 +154,72 @@ impl Columns {
 
     /// Adds a record, or nothing when it does not fit.
     pub(super) fn push(&mut self, root: &Node, schema: &Schema, value: ValueRef<'_>) -> Result<()> {
-        self.record(|columns| columns.value(root, schema, &value, 0, 0))
+        self.atomically(1, |columns| columns.value(root, schema, &value, 0, 0))
     }
 
-    /// Like [`Self::push`], for a struct that has fields, all of which `fill` must add.
+    /// Adds all rows or none, a field at a time. Only a single row may bring the size to `max_bytes`, because the size after
+    /// each of several rows is not known.
     #[inline]
-    pub(super) fn push_fields(
+    pub(super) fn push_rows(
         &mut self,
         root: &Node,
         schema: &Schema,
-        fill: impl FnOnce(&mut ParquetFields<'_>) -> Option<()>,
+        rows: &[StructRef<'_>],
+        max_bytes: usize,
+        fill: impl Fn(&mut ParquetField<'_>, &[StructRef<'_>], usize) -> Option<()>,
     ) -> Option<()> {
-        let Kind::Struct(nodes) = &root.kind else { return None };
+        if rows.iter().any(|row| row.len() != schema.fields.len()) {
+            return None;
+        }
 
-        let pushed = self.record(|columns| {
-            let mut fields = ParquetFields { columns, remaining: nodes.iter().zip(&schema.fields) };
-            fill(&mut fields).filter(|()| fields.remaining.len() == 0).ok_or(())
+        let pushed = self.atomically(rows.len(), |columns| {
+            let is_filled = columns.fill_fields(root, schema, rows, fill).is_some();
+            if is_filled && (rows.len() == 1 || columns.bytes < max_bytes) { Ok(()) } else { Err(()) }
         });
         pushed.ok()
     }
 
     #[inline]
-    fn record<E>(&mut self, push: impl FnOnce(&mut Self) -> Result<(), E>) -> Result<(), E> {
+    fn fill_fields(
+        &mut self,
+        root: &Node,
+        schema: &Schema,
+        rows: &[StructRef<'_>],
+        fill: impl Fn(&mut ParquetField<'_>, &[StructRef<'_>], usize) -> Option<()>,
+    ) -> Option<()> {
+        let Kind::Struct(nodes) = &root.kind else {
+            // A struct without fields has only its placeholder.
+            for _ in rows {
+                self.null(root, 0, 0);
+            }
+            return Some(());
+        };
+
+        for (index, ((_, node), declared)) in nodes.iter().zip(&schema.fields).enumerate() {
+            let destination = match node.kind {
+                Kind::Leaf(column) => Destination::Leaf(self.all.get_mut(column)?, &mut self.bytes),
+                _ => Destination::Nested(&mut *self, node),
+            };
+
+            let mut field = ParquetField { schema: &declared.schema, destination, count: 0 };
+            fill(&mut field, rows, index)?;
+            if field.count != rows.len() {
+                return None;
+            }
+        }
+        Some(())
+    }
+
+    /// Keeps the `rows` records that `push` adds, or nothing if it fails.
+    #[inline]
+    fn atomically<E>(&mut self, rows: usize, push: impl FnOnce(&mut Self) -> Result<(), E>) -> Result<(), E> {
         let bytes = self.bytes;
         if let Err(error) = push(self) {
             self.undo();
             self.bytes = bytes;
             return Err(error);
         }
-        self.rows += 1;
+        self.rows += rows;
         Ok(())
     }
 
@@ -233,8 +303,7 @@ impl Columns {
     #[expect(clippy::inline_always, reason = "it runs for each value, and a call costs more than adding a number")]
     fn leaf(&mut self, index: usize, value: &ValueRef<'_>, definition: i16, repetition: i16) -> Result<()> {
         if let Some(column) = self.all.get_mut(index) {
-            self.bytes += column.open.values.push(value)? + 4;
-            column.level(definition, repetition);
+            self.bytes += column.open.values.push(value)? + column.level(definition, repetition);
         }
         Ok(())
     }
@@ -244,8 +313,7 @@ impl Columns {
         match &node.kind {
             Kind::Leaf(index) => {
                 if let Some(column) = self.all.get_mut(*index) {
-                    column.level(definition, repetition);
-                    self.bytes += 4;
+                    self.bytes += column.level(definition, repetition);
                 }
             }
             Kind::Struct(nodes) => nodes.iter().for_each(|(_, node)| self.null(node, definition, repetition)),
@@ -257,7 +325,7 @@ impl Columns {
         }
     }
 
-    /// Removes the partial values of a rejected record.
+    /// Removes the values of rejected records.
     fn undo(&mut self) {
         for Column { leaf, open, records, .. } in &mut self.all {
             while *records > self.rows {
@@ -375,13 +443,22 @@ impl Column {
         self.sealed.drain(..).chain([open]).try_for_each(|segment| segment.write(self.leaf, writer))
     }
 
+    /// Adds the default of a required field of the row itself, and returns its size. `None` if it has none that fits.
+    #[cold]
+    fn push_default(&mut self, schema: &Schema) -> Option<usize> {
+        let default = ValueRef::from(schema.default.as_ref()?);
+        Some(self.open.values.push(&default).ok()? + self.level(0, 0))
+    }
+
+    /// Adds the levels of a value or a null, and returns what they count for in the size of a row group.
     #[inline]
-    fn level(&mut self, definition: i16, repetition: i16) {
+    fn level(&mut self, definition: i16, repetition: i16) -> usize {
         self.open.definitions.push(definition);
         if self.leaf.repetition > 0 {
             self.open.repetitions.push(repetition);
         }
         self.records += usize::from(repetition == 0);
+        2 * size_of::<i16>()
     }
 }
 

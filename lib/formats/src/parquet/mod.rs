@@ -16,7 +16,7 @@ mod thrift;
 mod writer;
 
 pub use byte_values::ByteValues;
-pub use columns::ParquetFields;
+pub use columns::ParquetField;
 pub use reader::{ParquetReader, Unsigned64, check_parquet_pages, parquet_footer, without_panic};
 pub use rows::{ParquetColumns, ParquetLayout, ParquetRows, ParquetSplitter};
 pub use sample::is_sample_distinct;

@@ -3,11 +3,14 @@
 
 use super::{
     ParquetOptions,
-    columns::{Columns, ParquetFields},
+    columns::{Columns, ParquetField},
     schema::{Leaf, Node, is_same_schema, parquet_schema},
     segment::BATCH_ROWS,
 };
-use levada_connector_api::{Schema, block::ValueRef};
+use levada_connector_api::{
+    Schema,
+    block::{StructRef, ValueRef},
+};
 use std::{fmt, mem, sync::Arc};
 
 /// Splits the values of Parquet files. Files of the same schema share its layout, so that an open file costs little.
@@ -54,27 +57,26 @@ impl ParquetSplitter {
     pub fn push(&mut self, file: &mut ParquetColumns, schema: Option<&Arc<Schema>>, value: ValueRef<'_>) -> Option<()> {
         let ValueRef::Struct(row) = value else { return None };
         let schema = schema.unwrap_or(row.schema());
-        self.add(file, schema, |columns, root| columns.push(root, schema, value).ok())
+        self.push_rows(file, schema, &[row], |field, rows, index| field.copy(rows, index)).map(drop)
     }
 
-    /// Like [`Self::push`], for a struct whose fields `fill` adds one by one, so that it can convert them on the way.
+    /// Adds the leading `rows` to a file, column by column, and returns their number. `fill` adds the value that each given
+    /// row has at an index, and can convert it on the way.
+    ///
+    /// `None` means that none was added, because one does not fit, or because one of several ends the row group. Pass them
+    /// singly to find that row.
     #[inline]
-    pub fn push_fields(
+    pub fn push_rows(
         &mut self,
         file: &mut ParquetColumns,
         schema: &Arc<Schema>,
-        fill: impl FnOnce(&mut ParquetFields<'_>) -> Option<()>,
-    ) -> Option<()> {
-        self.add(file, schema, |columns, root| columns.push_fields(root, schema, fill))
-    }
+        rows: &[StructRef<'_>],
+        fill: impl Fn(&mut ParquetField<'_>, &[StructRef<'_>], usize) -> Option<()>,
+    ) -> Option<usize> {
+        if rows.is_empty() {
+            return Some(0);
+        }
 
-    #[inline]
-    fn add(
-        &mut self,
-        file: &mut ParquetColumns,
-        schema: &Arc<Schema>,
-        push: impl FnOnce(&mut Columns, &Node) -> Option<()>,
-    ) -> Option<()> {
         let is_first = file.layout.is_none();
         let layout = match &mut file.layout {
             Some(layout) => layout,
@@ -86,7 +88,10 @@ impl ParquetSplitter {
 
         let (root, leaves) = &*layout.tree;
         let open = file.open.get_or_insert_with(|| Columns::new(leaves));
-        if push(open, root).is_none() {
+        let count = rows.len().min(BATCH_ROWS - (file.group.0 + open.rows) % BATCH_ROWS);
+        let max_bytes = self.row_group_bytes.saturating_sub(file.group.1);
+
+        if open.push_rows(root, schema, &rows[..count], max_bytes, fill).is_none() {
             // A rejected value does not define the file's schema.
             if is_first {
                 *file = ParquetColumns::default();
@@ -94,13 +99,13 @@ impl ParquetSplitter {
             return None;
         }
 
-        if file.group.1 + open.bytes >= self.row_group_bytes {
+        if open.bytes >= max_bytes {
             file.end_part(false);
             file.group = (0, 0);
         } else if (file.group.0 + open.rows).is_multiple_of(BATCH_ROWS) {
             file.end_part(true);
         }
-        Some(())
+        Some(count)
     }
 
     fn layout_of(&mut self, schema: &Arc<Schema>) -> Option<ParquetLayout> {
@@ -237,6 +242,63 @@ mod tests {
         ];
 
         assert_eq!(rows.map(|row| splitter.push(&mut file, None, (&row).into()).is_some()), [false, true, false]);
+    }
+
+    /// Checks that runs of rows give the same file as single values, and returns the number of rejected rows.
+    fn compare_runs(values: &[Value]) -> usize {
+        let options = ParquetOptions { codec: ParquetCodec::None, row_group_bytes: 1 << 20 };
+        let encoder = || FileEncoder::new(&Format::Parquet(options), Compression::None, None).unwrap();
+
+        let mut general = encoder();
+        let mut expected = Vec::new();
+        let mut rows = Vec::new();
+        let mut rejected = 0;
+        for value in values {
+            let ValueRef::Struct(row) = ValueRef::from(value) else { panic!("the value is not a struct") };
+            rows.push(row);
+            rejected += usize::from(general.write(None, value, &mut expected).is_err());
+        }
+        general.finish(&mut expected).unwrap();
+
+        let mut splitter = ParquetSplitter::new(&options);
+        let mut columns = ParquetColumns::default();
+        let mut start = 0;
+        while start < rows.len() {
+            let mut push = |length: usize| {
+                let run = &rows[start..rows.len().min(start + length)];
+                splitter.push_rows(&mut columns, run[0].schema(), run, |field, run, index| field.copy(run, index))
+            };
+            let passed = push(7).or_else(|| push(1)).unwrap_or(1);
+            start += passed;
+        }
+
+        let mut fast = encoder();
+        let mut found = Vec::new();
+        for part in columns.take() {
+            fast.write_rows(part, &mut found).unwrap();
+        }
+        fast.finish(&mut found).unwrap();
+
+        assert!(found == expected, "the files differ");
+        rejected
+    }
+
+    #[test]
+    fn runs_end_row_groups_and_reject_rows_where_single_values_do() {
+        let values: Vec<_> = rows(3).into_iter().take(5000).map(|(value, _)| value).collect();
+        assert!(compare_runs(&values) > 0);
+    }
+
+    #[test]
+    fn runs_apply_defaults_and_check_the_number_of_fields() {
+        let number = Schema { default: Some(Value::Int32(7)), ..Schema::new(SchemaType::Int32) };
+        let fields = [("required", Arc::new(number.clone())), ("optional", Arc::new(number.optional()))];
+        let two = Arc::new(Schema::structure(fields));
+        let none = Arc::new(Schema::new(SchemaType::Struct));
+        let nulls = |schema: &Arc<Schema>, count: usize| Value::structure(Arc::clone(schema), vec![Value::Null; count]);
+
+        assert_eq!(compare_runs(&[2, 1, 3, 2, 2].map(|count| nulls(&two, count))), 2);
+        assert_eq!(compare_runs(&[0, 1, 0, 0].map(|count| nulls(&none, count))), 1);
     }
 
     #[test]

@@ -53,7 +53,8 @@ impl Values {
     }
 
     /// Adds a value, and returns what it counts for in the size of a row group.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it runs for each value, and a call costs more than adding a number")]
     pub(super) fn push(&mut self, value: &ValueRef<'_>) -> Result<usize> {
         match (self, value) {
             (Self::Boolean(values), ValueRef::Boolean(yes)) => values.push(*yes),

@@ -13,7 +13,7 @@ use levada_connector_api::{
 };
 use levada_connector_support::change_events::TEXT_OF;
 use levada_formats::{
-    CHECKED_PRECISION, DecimalFormat, Format, NESTED_JSON, NativeType, ParquetFields, TimeUnit, avro, is_json,
+    CHECKED_PRECISION, DecimalFormat, Format, NESTED_JSON, NativeType, ParquetField, TimeUnit, avro, is_json,
     shared_schema, typing::decimal_value, write_json,
 };
 use std::sync::Arc;
@@ -286,29 +286,34 @@ impl Plan {
         })
     }
 
-    /// Like [`Self::apply`] for a row, whose fields go straight into their Parquet columns. `None` if one does not fit.
-    pub(super) fn push_fields(&self, row: StructRef<'_>, columns: &mut ParquetFields<'_>) -> Option<()> {
-        let plans = match &self.step {
-            Step::Struct(plans) if plans.len() == row.len() => plans,
-            _ => return None,
-        };
+    /// The plans of the fields, if the values stay structs.
+    pub(super) fn fields(&self) -> Option<&[Option<Self>]> {
+        match &self.step {
+            Step::Struct(plans) => Some(plans.as_slice()),
+            _ => None,
+        }
+    }
 
-        for (index, plan) in plans.iter().enumerate() {
-            // Each value stays where it was returned. See `ParquetFields::push`.
-            let field = row.get(index);
-            let given = field.as_ref()?;
+    /// Like [`Self::apply`] for the value that each row has at `index`, which goes straight into its Parquet column. `None` if
+    /// one does not fit.
+    pub(super) fn fill(&self, field: &mut ParquetField<'_>, rows: &[StructRef<'_>], index: usize) -> Option<()> {
+        if matches!(self.step, Step::Keep) {
+            return field.copy(rows, index);
+        }
+
+        for row in rows {
+            // Each value stays where it was returned. See `ParquetField::push`.
+            let cell = row.get(index);
+            let given = cell.as_ref()?;
             let converted;
             let unscaled;
             let replacement;
 
-            let value = match plan {
-                None | Some(Self { step: Step::Keep, .. }) => given,
+            let value = match (&self.step, given) {
                 // The column parses a UUID, and rejects an invalid one.
-                Some(Self { step: Step::Uuid, .. }) if matches!(given, ValueRef::String(text) if !text.is_empty()) => {
-                    given
-                }
-                Some(plan) => {
-                    converted = plan.convert(given);
+                (Step::Uuid, ValueRef::String(text)) if !text.is_empty() => given,
+                _ => {
+                    converted = self.convert(given);
                     match converted.as_ref().ok()? {
                         Converted::Same => given,
                         Converted::Decimal(number) => {
@@ -323,7 +328,7 @@ impl Plan {
                     }
                 }
             };
-            columns.push(value)?;
+            field.push(value)?;
         }
         Some(())
     }

@@ -1,10 +1,7 @@
 //! Applies plans to the parts of a record that a file holds.
 
 use super::plan::{Plan, Planner, Target};
-use levada_connector_api::{
-    Schema, SinkRecord, Value,
-    block::{RecordRef, ValueRef},
-};
+use levada_connector_api::{Schema, SinkRecord, Value, block::StructRef};
 use levada_formats::{Format, ParquetColumns, ParquetSplitter, Result};
 use std::sync::Arc;
 
@@ -69,24 +66,27 @@ impl Rewriter {
         Ok(record)
     }
 
-    /// Adds the record's value to a file with native types, as [`ParquetSplitter::push`] does. The row is not copied.
-    pub(crate) fn push_value(
+    /// Adds values to a file with native types, as [`ParquetSplitter::push_rows`] does. The rows are not copied.
+    pub(crate) fn push_rows(
         &mut self,
-        record: RecordRef<'_>,
+        schema: &Arc<Schema>,
+        rows: &[StructRef<'_>],
         splitter: &mut ParquetSplitter,
         file: &mut ParquetColumns,
-    ) -> Option<()> {
-        let value @ ValueRef::Struct(row) = record.value() else { return None };
-        let schema = record.value_schema().unwrap_or(row.schema());
+    ) -> Option<usize> {
         let plan = match &mut self.value {
             Some(part) => part.plan(schema).ok()?,
             None => None,
         };
+        let (schema, plans) = match plan {
+            Some(plan) => (&plan.schema, plan.fields()?),
+            None => (schema, &[][..]),
+        };
 
-        match plan {
-            Some(plan) => splitter.push_fields(file, &plan.schema, |columns| plan.push_fields(row, columns)),
-            None => splitter.push(file, Some(schema), value),
-        }
+        splitter.push_rows(file, schema, rows, |field, rows, index| match plans.get(index) {
+            Some(Some(plan)) => plan.fill(field, rows, index),
+            _ => field.copy(rows, index),
+        })
     }
 }
 

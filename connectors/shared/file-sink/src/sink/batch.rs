@@ -5,9 +5,13 @@ use super::{
     columnar::Columnar,
     spill::{Extent, Spill},
 };
-use levada_connector_api::{Bytes, ConnectorError, Result, SinkRecord, Value, abi::batch, block::RecordRef};
+use levada_connector_api::{
+    Bytes, ConnectorError, Result, Schema, SinkRecord, Value,
+    abi::batch,
+    block::{RecordRef, StructRef},
+};
 use levada_formats::{ParquetColumns, ParquetLayout, ParquetRows};
-use std::mem;
+use std::{mem, sync::Arc};
 
 /// The mean size of a file's rows, and the size of all, from which it [is wide](Batch::is_wide).
 const WIDE_ROW_BYTES: usize = 2 << 10;
@@ -54,8 +58,10 @@ impl Batch {
 
     /// Adds a record. Without `columnar`, this record and the rest of the file stay records.
     pub(super) fn push(&mut self, record: RecordRef<'_>, columnar: Option<&mut Columnar>) {
+        self.count += 1;
+
         if let Some(columnar) = columnar {
-            if self.push_columns(record, columnar) {
+            if self.columns.as_mut().is_some_and(|columns| columnar.push(record, columns).is_some()) {
                 return;
             }
         } else {
@@ -63,16 +69,20 @@ impl Batch {
             self.columns = None;
         }
 
-        self.count += 1;
         self.bytes += weight(self.records.push_mut(record.unpack().into_owned()));
     }
 
-    /// Adds a record to the columns. Returns false, and adds nothing, if there are none or if they cannot hold it.
-    #[inline]
-    pub(super) fn push_columns(&mut self, record: RecordRef<'_>, columnar: &mut Columnar) -> bool {
-        let is_added = self.columns.as_mut().is_some_and(|columns| columnar.push(record, columns).is_some());
-        self.count += usize::from(is_added);
-        is_added
+    /// Adds the leading `rows` to the columns, and returns their number. `None` if there are no columns, or if they
+    /// [reject the rows](Columnar::push_rows).
+    pub(super) fn push_rows(
+        &mut self,
+        schema: &Arc<Schema>,
+        rows: &[StructRef<'_>],
+        columnar: &mut Columnar,
+    ) -> Option<usize> {
+        let added = columnar.push_rows(schema, rows, self.columns.as_deref_mut()?)?;
+        self.count += added;
+        Some(added)
     }
 
     /// Whether records are split into columns.

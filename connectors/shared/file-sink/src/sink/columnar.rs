@@ -5,8 +5,12 @@
 
 use super::{Content, Settings, content::Rows};
 use crate::native::Rewriter;
-use levada_connector_api::block::RecordRef;
+use levada_connector_api::{
+    Schema,
+    block::{RecordRef, StructRef, ValueRef},
+};
 use levada_formats::{ParquetColumns, ParquetSplitter};
+use std::sync::Arc;
 
 /// Fills the columns of one partition's files, which share its plans.
 #[derive(Debug)]
@@ -31,12 +35,28 @@ impl Columnar {
 
     /// Adds a record to a file. `None` if the file cannot hold it.
     pub(super) fn push(&mut self, record: RecordRef<'_>, file: &mut ParquetColumns) -> Option<()> {
-        let (schema, value) = match (&mut self.rewriter, &self.content) {
-            (None, Content::Value) => return self.splitter.push(file, record.value_schema(), record.value()),
-            (Some(rewriter), Content::Value) => return rewriter.push_value(record, &mut self.splitter, file),
-            (None, content) => content.of(&record.unpack(), &mut self.rows).ok()?,
-            (Some(rewriter), content) => content.of(&rewriter.rewrite(&record.unpack()).ok()?, &mut self.rows).ok()?,
+        if matches!(self.content, Content::Value) {
+            let ValueRef::Struct(row) = record.value() else { return None };
+            return self.push_rows(record.value_schema().unwrap_or(row.schema()), &[row], file).map(drop);
+        }
+
+        let (schema, value) = match &mut self.rewriter {
+            None => self.content.of(&record.unpack(), &mut self.rows).ok()?,
+            Some(rewriter) => self.content.of(&rewriter.rewrite(&record.unpack()).ok()?, &mut self.rows).ok()?,
         };
         self.splitter.push(file, schema.as_ref(), (&value).into())
+    }
+
+    /// Adds the values of records to a file that holds only values. See [`ParquetSplitter::push_rows`].
+    pub(super) fn push_rows(
+        &mut self,
+        schema: &Arc<Schema>,
+        rows: &[StructRef<'_>],
+        file: &mut ParquetColumns,
+    ) -> Option<usize> {
+        match &mut self.rewriter {
+            Some(rewriter) => rewriter.push_rows(schema, rows, &mut self.splitter, file),
+            None => self.splitter.push_rows(file, schema, rows, |field, rows, index| field.copy(rows, index)),
+        }
     }
 }

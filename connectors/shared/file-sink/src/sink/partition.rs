@@ -17,7 +17,7 @@ use super::{
 use crate::native::TextFallback;
 use levada_connector_api::{
     Committed, Schema, SinkRecord, TopicPartition,
-    block::{RecordRef, ValueRef},
+    block::{RecordRef, StructRef, ValueRef},
     inventory::CompletedFile,
 };
 use levada_connector_support::plain_json::with_value;
@@ -37,6 +37,8 @@ const MAX_CLOCKS: usize = 32;
 const ROOM_BESIDE_BOUNDARY: usize = 2700;
 /// A restore skips at least this many offsets.
 const RESTORE_GAP: i64 = 1_000_000_000;
+/// The most rows that are split into columns together. They stay in the CPU's cache from one column to the next.
+const MAX_STEP_ROWS: usize = 32;
 
 /// A file that accepts records.
 #[derive(Debug)]
@@ -375,12 +377,7 @@ impl Partition {
         max_bytes: usize,
     ) -> usize {
         let Some(schema) = first.value_schema() else { return 0 };
-        let is_alike = |record: RecordRef<'_>| {
-            Arc::ptr_eq(record.topic(), first.topic())
-                && record.value_schema().is_some_and(|own| Arc::ptr_eq(own, schema))
-                && matches!(record.value(), ValueRef::Struct(row) if Arc::ptr_eq(row.schema(), schema))
-        };
-        if !self.layout.places_runs() || !settings.reads_blocks() || !is_alike(first) {
+        if !self.layout.places_runs() || !settings.reads_blocks() || row_like(first, first).is_none() {
             return 0;
         }
         if self.published.as_ref().is_some_and(|published| first.offset() < published.end_offset()) {
@@ -392,17 +389,27 @@ impl Partition {
         let Some(columnar) = &mut self.columnar else { return 0 };
         let file = &mut self.open.files[index];
 
-        let mut count = 0;
-        for record in later.iter().copied().take(room) {
-            let offset = record.offset();
-            let is_in_range = offset < planned_end && !follows_restore(offset, file.last + 1);
-            let may_follow = is_in_range && file.batch.bytes() < max_bytes && is_alike(record);
-            if !may_follow || !file.batch.push_columns(record, columnar) {
-                break;
-            }
+        let mut count = 0_usize;
+        let mut step = 1;
+        let mut rows = Vec::new();
+        while file.batch.bytes() < max_bytes {
+            let mut last = file.last;
+            rows.clear();
+            rows.extend(later[count..].iter().take(step).take(room - count).map_while(|record| {
+                let previous = mem::replace(&mut last, record.offset());
+                row_like(*record, first).filter(|_| last < planned_end && !follows_restore(last, previous + 1))
+            }));
 
-            file.last = offset;
-            count += 1;
+            // A rejected step is repeated from one row on. Steps only double, so little work is lost among many bad rows.
+            match file.batch.push_rows(schema, &rows, columnar) {
+                None if rows.len() > 1 => step = 1,
+                None | Some(0) => break,
+                Some(added) => {
+                    count += added;
+                    file.last = later[count - 1].offset();
+                    step = MAX_STEP_ROWS.min(2 * step);
+                }
+            }
         }
 
         file.count += count as u64;
@@ -705,6 +712,16 @@ impl Partition {
 /// Whether a restore has lost the offsets from `end` to `offset`. The range of a file must not include them (invariant 20).
 fn follows_restore(offset: i64, end: i64) -> bool {
     offset - end >= RESTORE_GAP
+}
+
+/// The value of a record, if it is a struct with the topic and the schema of `first`.
+#[inline]
+fn row_like<'a>(record: RecordRef<'a>, first: RecordRef<'_>) -> Option<StructRef<'a>> {
+    let ValueRef::Struct(row) = record.value() else { return None };
+    let schema = first.value_schema()?;
+
+    let has_schema = Arc::ptr_eq(record.value_schema()?, schema) && Arc::ptr_eq(row.schema(), schema);
+    (has_schema && Arc::ptr_eq(record.topic(), first.topic())).then_some(row)
 }
 
 fn fit(settings: &Settings, file: &OpenFile, record: RecordRef<'_>) -> Fit {
