@@ -6,9 +6,12 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 out=$PWD/target/fuzz
 seconds=${2:-120}
 
+build=(--manifest-path fuzz/Cargo.toml --target-dir "$out")
+case ${1:-all} in plugin-*) build+=(--no-default-features) ;; esac
+
 # The same versions as in the product. Cargo adds libFuzzer and drops what is not needed.
 [ fuzz/Cargo.lock -nt Cargo.lock ] || cp Cargo.lock fuzz/Cargo.lock
-RUSTC_WRAPPER=$PWD/fuzz/instrument.sh cargo build --quiet --manifest-path fuzz/Cargo.toml --target-dir "$out"
+RUSTC_WRAPPER=$PWD/fuzz/instrument.sh cargo build --quiet "${build[@]}"
 fuzzer=$out/debug/levada-fuzz
 
 if [ "${1:-all}" = all ]; then mapfile -t targets < <(env -u FUZZ_TARGET "$fuzzer" 2>/dev/null); else targets=("$1"); fi

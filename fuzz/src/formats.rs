@@ -142,7 +142,7 @@ fn json_converter(with_schemas: &str) -> JsonConverter {
 }
 
 /// A struct with many types, for the seeds of other formats.
-pub(crate) fn typed_value() -> Datum {
+fn typed_value() -> Datum {
     let typed = json_converter("true").to_connect("t", Some(Bytes::from_static(ENVELOPE.as_bytes()))).unwrap();
     (typed.schema, typed.value)
 }

@@ -3,8 +3,11 @@
 
 #![no_main]
 
+#[cfg(feature = "all-targets")]
 mod binary;
+#[cfg(feature = "all-targets")]
 mod formats;
+#[cfg(feature = "all-targets")]
 mod java;
 mod plugins;
 
@@ -19,6 +22,10 @@ struct Target {
     run: fn(&[u8]),
 }
 
+#[cfg(not(feature = "all-targets"))]
+const TARGETS: &[Target] = &[plugins::BATCH, plugins::POLLS];
+
+#[cfg(feature = "all-targets")]
 const TARGETS: &[Target] = &[
     binary::KAFKA_FRAME,
     binary::RECORD_BATCH,
@@ -52,6 +59,7 @@ fn write_seeds() {
     }
 }
 
+#[cfg(feature = "all-targets")]
 fn seeds_of(seeds: &[impl AsRef<[u8]>]) -> Vec<Vec<u8>> {
     seeds.iter().map(|seed| seed.as_ref().to_vec()).collect()
 }

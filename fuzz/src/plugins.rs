@@ -1,9 +1,9 @@
 //! Targets for the record batches that cross the plugin interfaces.
 
-use crate::{Target, formats};
+use crate::Target;
 use bytes::Bytes;
 use levada_connector_api::{
-    Checkpoint, Header, SinkRecord, SourceBatch, SourceOffset, SourceRecord, Value,
+    Checkpoint, Header, Schema, SchemaType, SinkRecord, SourceBatch, SourceOffset, SourceRecord, Value,
     abi::batch::{
         SourceReader, SourceWriter, read_sink, read_sink_block, read_source, write_sink, write_sink_records,
         write_source,
@@ -16,8 +16,36 @@ use std::sync::Arc;
 pub(crate) const BATCH: Target = Target { name: "plugin-batch", seeds: batches, run: batch };
 pub(crate) const POLLS: Target = Target { name: "plugin-polls", seeds: poll_sequences, run: polls };
 
+/// A struct with many types, and its schema.
+fn typed_value() -> (Option<Arc<Schema>>, Value) {
+    let plain = |kind: SchemaType| Arc::new(Schema::new(kind));
+    let number = Schema { default: Some(Value::Int16(2)), ..Schema::new(SchemaType::Int16) };
+    let inner = Arc::new(Schema::structure([("t", Arc::new(Schema::new(SchemaType::Int64).optional()))]));
+
+    let mut decimal = Schema { version: Some(1), ..Schema::new(SchemaType::Bytes).named("decimal") };
+    decimal.parameters.insert("scale".to_owned(), "2".to_owned());
+
+    let schema = Arc::new(Schema::structure([
+        ("i", Arc::new(number)),
+        ("s", plain(SchemaType::String)),
+        ("d", Arc::new(decimal)),
+        ("a", Arc::new(Schema::array(plain(SchemaType::Float64)))),
+        ("m", Arc::new(Schema::map(plain(SchemaType::String), plain(SchemaType::Boolean)))),
+        ("n", Arc::clone(&inner)),
+    ]));
+    let values = vec![
+        Value::Int16(1),
+        Value::string("é"),
+        Value::Bytes(Bytes::from_static(&[4, 226])),
+        Value::Array(vec![Value::Float64(1e3)]),
+        Value::Map(vec![(Value::string("k"), Value::Boolean(true))]),
+        Value::structure(inner, vec![Value::Int64(1)]),
+    ];
+    (Some(Arc::clone(&schema)), Value::structure(schema, values))
+}
+
 fn batches() -> Vec<Vec<u8>> {
-    let (value_schema, value) = formats::typed_value();
+    let (value_schema, value) = typed_value();
     let source = SourceRecord { value_schema: value_schema.clone(), ..SourceRecord::new("t", value.clone()) };
     let sink = SinkRecord { value_schema, ..testkit::record("t", 0, 0, value) };
     let batch = SourceBatch { records: vec![source], checkpoints: Vec::new() };
@@ -44,7 +72,7 @@ fn packing_writer() -> SourceWriter {
 
 /// Polls that define, reuse and release a template.
 fn poll_sequences() -> Vec<Vec<u8>> {
-    let (_, Value::Struct(typed)) = formats::typed_value() else { panic!("the value is a struct") };
+    let (_, Value::Struct(typed)) = typed_value() else { panic!("the value is a struct") };
     let mut row = Row::default();
     row.extend(typed.values.iter().cloned());
 
