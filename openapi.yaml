@@ -1904,7 +1904,7 @@ paths:
       operationId: getPipelineSql
       summary: A DuckDB script that creates a view of each table's current rows in a sink of Parquet, JSON or Iceberg
       parameters:
-        - {name: sink, in: query, description: "By default, the first of `sinks`, where current Iceberg tables precede the others", schema: {type: string}}
+        - {name: sink, in: query, description: "By default, the first of `sinks`: the one with the most views, preferring current Iceberg tables", schema: {type: string}}
       responses:
         "200": {$ref: "#/components/responses/Views"}
         "404": {$ref: "#/components/responses/NotFound"}

@@ -111,7 +111,7 @@ class Shop:
         found = {}
         with duckdb.connect(config={"threads": 1}) as sql:
             try:
-                sql.execute(self.worker.get("/v1/pipelines/shop/sql?sink=lake").body.get("sql", ""))
+                sql.execute(self.worker.get("/v1/pipelines/shop/sql").body.get("sql", ""))
                 for view, (columns, _) in RESULTS.items():
                     found[view] = sorted(row for (row,) in sql.execute(f"SELECT concat_ws('|', {columns}) FROM {view}").fetchall())
             except duckdb.Error as error:

@@ -11,6 +11,7 @@ use crate::{
 use axum::{Json, extract::State, http::StatusCode};
 use levada_connect::control::SinkFiles;
 use levada_pipelines::{Context, ErrorKind, Members};
+use std::cmp::Reverse;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
@@ -54,12 +55,8 @@ pub(crate) async fn of_pipeline(
         }
     }
 
-    scripts.sort_by_key(|script| script.views.is_empty());
-
-    // Current tables stay fast, so they come first, unless they lack some of the tables.
-    let view_count = scripts.first().map_or(0, |script| script.views.len());
     let is_current = |name: &str| sinks.iter().any(|sink| sink.name == name && sink.keeps_current_rows());
-    scripts.sort_by_key(|script| !is_current(&script.sink) || script.views.len() < view_count);
+    scripts.sort_by_key(|script| rank(script.views.len(), is_current(&script.sink)));
 
     let readable = scripts.iter().map(|script| script.sink.clone()).collect();
     let Some(script) = scripts.into_iter().find(|script| wanted.is_none_or(|wanted| wanted == script.sink)) else {
@@ -68,4 +65,20 @@ pub(crate) async fn of_pipeline(
         return Err(RestError::new(StatusCode::CONFLICT, format!("{subject} {READABLE}")));
     };
     Ok(Json(PipelineSql { sinks: readable, ..script }))
+}
+
+/// The default sink sorts first. A further sink of a few tables must not hide the others, and current tables stay fast.
+fn rank(view_count: usize, is_current: bool) -> Reverse<(usize, bool)> {
+    Reverse((view_count, is_current))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_sink_has_the_most_views_and_then_current_tables() {
+        assert!(rank(3, false) < rank(1, true));
+        assert!(rank(3, true) < rank(3, false));
+    }
 }

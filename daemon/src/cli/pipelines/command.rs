@@ -54,7 +54,7 @@ enum Command {
     Sql {
         #[command(flatten)]
         pipeline: Named,
-        /// Sink whose files the views read [default: current tables, or else the first one that DuckDB can read]
+        /// Sink whose files the views read [default: the one with the most views, preferring current tables]
         #[arg(long, value_name = "CONNECTOR", add = ArgValueCandidates::new(complete::connectors))]
         sink: Option<String>,
     },
