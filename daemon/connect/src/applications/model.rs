@@ -10,6 +10,11 @@ use std::{
     time::Duration,
 };
 
+/// The offset at which an application continues to read.
+pub(super) fn next_offset(position: &GroupPosition) -> i64 {
+    position.committed.unwrap_or(0).max(position.start)
+}
+
 /// Whether an application processes its input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -138,7 +143,7 @@ impl Application {
     }
 
     pub(crate) fn lag(&self) -> u64 {
-        let lag = |position: &GroupPosition| position.end - position.committed.unwrap_or(0).max(position.start);
+        let lag = |position: &GroupPosition| position.end - next_offset(position);
         self.positions.iter().map(|position| u64::try_from(lag(position)).unwrap_or(0)).sum()
     }
 

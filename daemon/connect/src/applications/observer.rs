@@ -1,6 +1,6 @@
 //! Finds the applications by their metadata topics, and reads those and their consumer groups.
 
-use super::model::Application;
+use super::model::{Application, next_offset};
 use levada_bus::{Bus, BusError, ConsumerOptions, GroupPosition, TopicReader, TopicRecord};
 use levada_connector_api::TopicPartition;
 use levada_env::{
@@ -89,6 +89,7 @@ struct Followed {
     probe: Option<(Instant, BTreeMap<TopicPartition, i64>)>,
     /// When each request without a response was first seen.
     requests: BTreeMap<u64, Instant>,
+    markers: Markers,
     last: Option<Arc<Application>>,
 }
 
@@ -132,8 +133,10 @@ impl Followed {
             application.results = bus.group_positions(&consumer(topics)).await?.partitions;
         }
 
-        if !is_running {
-            Box::pin(skip_markers(bus, &mut application.positions)).await?;
+        if is_running {
+            self.markers = Markers::default();
+        } else {
+            Box::pin(self.markers.skip(bus, &mut application.positions)).await?;
         }
         self.add_times(&mut application, is_running, Instant::now());
         Ok(application)
@@ -144,9 +147,8 @@ impl Followed {
         application.stopped_for = self.stopped_at.map(|since| now - since);
 
         let positions = &application.positions;
-        let next = |one: &GroupPosition| one.committed.unwrap_or(0).max(one.start);
         self.probe.take_if(|(_, ends)| {
-            positions.iter().all(|one| ends.get(&one.partition).is_none_or(|end| next(one) >= one.end.min(*end)))
+            positions.iter().all(|one| ends.get(&one.partition).is_none_or(|end| next_offset(one) >= one.end.min(*end)))
         });
 
         let ends = || positions.iter().map(|one| (one.partition.clone(), one.end)).collect();
@@ -167,19 +169,73 @@ impl Followed {
     }
 }
 
-/// Moves the positions past transaction markers and aborted records, which a stopped application's last commit leaves.
-async fn skip_markers(bus: &dyn Bus, positions: &mut [GroupPosition]) -> Result<(), BusError> {
-    let consumer = ConsumerOptions { fetch_bytes: 16 << 10, ..ConsumerOptions::default() };
+/// What a fetch at a position has found.
+struct Peek {
+    offset: i64,
+    /// The partition's end at that time.
+    end_offset: i64,
+    /// The offset after the markers. `None` if a record waits.
+    resumes_at: Option<i64>,
+}
 
-    for position in positions {
-        let next = position.committed.unwrap_or(0).max(position.start);
-        if next < position.end {
-            let fetched = bus.peek(&consumer, &position.partition, next).await?;
-            if !fetched.records.is_empty() {
+impl Peek {
+    /// A waiting record remains while the partition grows. A partition that shrinks has been replaced.
+    fn holds_for(&self, offset: i64, end_offset: i64) -> bool {
+        let still_waits = self.resumes_at.is_none() && end_offset > self.end_offset;
+        offset == self.offset && (end_offset == self.end_offset || still_waits)
+    }
+}
+
+/// The last fetch from each partition of a stopped application.
+#[derive(Default)]
+struct Markers(BTreeMap<TopicPartition, Peek>);
+
+impl Markers {
+    /// Moves the positions past transaction markers and aborted records, which a stopped application's last commit leaves.
+    async fn skip(&mut self, bus: &dyn Bus, positions: &mut [GroupPosition]) -> Result<(), BusError> {
+        let consumer = ConsumerOptions { fetch_bytes: 16 << 10, ..ConsumerOptions::default() };
+        let mut earlier = std::mem::take(&mut self.0);
+
+        for position in positions {
+            let offset = next_offset(position);
+            if offset >= position.end {
+                continue;
+            }
+
+            let resumes_at = match earlier.remove(&position.partition) {
+                Some(known) if known.holds_for(offset, position.end) => known.resumes_at,
+                _ => {
+                    let fetched = bus.peek(&consumer, &position.partition, offset).await?;
+                    fetched.records.is_empty().then_some(fetched.next_offset)
+                }
+            };
+
+            // A fetch that has stopped short, as at a new leader, is repeated.
+            if resumes_at.is_none_or(|next| next >= position.end) {
+                self.0.insert(position.partition.clone(), Peek { offset, end_offset: position.end, resumes_at });
+            }
+            if resumes_at.is_none() {
                 break;
             }
-            position.committed = Some(fetched.next_offset);
+            position.committed = resumes_at;
         }
+        Ok(())
     }
-    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetch_is_repeated_only_if_its_result_may_differ() {
+        let marker = Peek { offset: 4, end_offset: 6, resumes_at: Some(6) };
+        assert!(marker.holds_for(4, 6));
+        assert!(!marker.holds_for(4, 7));
+
+        let record = Peek { resumes_at: None, ..marker };
+        assert!(record.holds_for(4, 7));
+        assert!(!record.holds_for(5, 7));
+        assert!(!record.holds_for(4, 5));
+    }
 }
