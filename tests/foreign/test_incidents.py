@@ -1,6 +1,7 @@
 """Each common incident is one problem, whose recommended action ends it.
 
 `LEVADA_PICTURES=DIRECTORY` saves what the web UI shows of each."""
+import re
 import shlex
 from collections.abc import Callable
 from typing import Any
@@ -99,9 +100,18 @@ def test_a_column_that_is_renamed_out_of_a_sinks_selection_is_reported(daemons: 
     shop = Shop(daemons(), pg)
     shop.start()
 
-    pg.sql("ALTER TABLE orders RENAME amount TO total")
+    # The next task never sees the former name. It also selects a column that only the target has.
+    shop.run("connectors", "stop", "warehouse", "--wait")
+    pg.sql("ALTER TABLE orders ADD remark text", "warehouse")
+    shop.run("connectors", "config", "warehouse", "--set", "field.include.list=id,item,amount,remark")
+    pg.sql("ALTER TABLE orders RENAME amount TO total; ALTER TABLE orders RENAME country TO region")
     shop.order()
-    levada.wait_for(lambda: "no longer gets values for amount" in shop.run("why"), 60, lambda: shop.run("why"))
+    shop.run("connectors", "resume", "warehouse")
+
+    def unfilled() -> list[str]:
+        return re.findall(r"no longer gets values for (\w+)", str(health(shop.worker, "warehouse")["causes"]))
+
+    assert levada.wait_for(unfilled, 60, lambda: shop.run("why")) == ["amount"]
 
 
 @pytest.mark.slow

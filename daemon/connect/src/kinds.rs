@@ -134,6 +134,11 @@ levada_connector_api::declare_kinds! {
     /// Once the topic is free, the table is read whole, and replaces the earlier rows.
     pub(crate) TOPIC_TAKEN = "topic_taken", MissingData, WithCondition;
 
+    /// A column was renamed in the source, and a database sink selects only its former name. The target's column keeps
+    /// outdated values, and is not verified. This is a cause. Use the new name in the target and in `field.include.list` or
+    /// `fields.whitelist`, run `levada verify --repair`, and dismiss the report.
+    pub(crate) UNFILLED_COLUMN = "unfilled_column", WrongData, AtDismissal;
+
     /// A sink keeps the tables of a source with `preset=mirror` by key, but lacks the preset. It follows no migration,
     /// and the source reports none, so its tables can become out of date unnoticed. Set `preset=mirror` on the sink
     /// too.

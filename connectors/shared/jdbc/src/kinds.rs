@@ -63,9 +63,4 @@ levada_connector_api::declare_kinds! {
     /// report names the columns, and any extension that would keep the type. `mirror.column.types` chooses a column's
     /// type.
     pub TYPE_LOST = "type_lost", None, WithCondition;
-
-    /// A field that the sink selects has left the change events, and one that it does not select has appeared, as after a
-    /// rename. The column keeps outdated values, and is not verified. Use the new name in the target and in
-    /// `field.include.list` or `fields.whitelist`, run `levada verify --repair`, and dismiss the report.
-    pub(crate) UNFILLED_COLUMN = "unfilled_column", WrongData, AtDismissal;
 }

@@ -13,6 +13,7 @@ use crate::{
     identity::{ColumnId, Table, is_default},
     log_repair,
     partitions::{NewFiles, ProbedFiles},
+    renames::{self, Renames},
     type_rules::TypeRules,
     written::{Fact, Written},
 };
@@ -106,6 +107,9 @@ pub struct History {
     /// The names of dropped and renamed columns.
     #[serde(skip_serializing_if = "is_default")]
     pub former: BTreeSet<String>,
+    /// Those of them whose columns still exist. Earlier releases do not store it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub renames: Renames,
     /// The names that the stream has used since the last scan, and that the identity lacks.
     #[serde(skip_serializing_if = "is_default")]
     pub announced: BTreeSet<String>,
@@ -208,6 +212,10 @@ impl History {
 
     /// Takes a table's new identity.
     pub(crate) fn adopt(&mut self, topic: String, table: Table, now_ms: i64) {
+        if let Some(before) = &self.identity {
+            self.renames = renames::follow(&self.renames, before, &table);
+        }
+
         let names = self.identity.take().into_iter().flat_map(|old| old.columns).map(|column| column.name);
         self.former.extend(names);
         self.announced.clear();
@@ -216,6 +224,8 @@ impl History {
         while self.former.len() > MAX_NAMES {
             self.former.pop_first();
         }
+        self.renames.retain(|name, _| self.former.contains(name));
+
         let mut omitted: Vec<_> = table.omissions.iter().take(NAMED_OMISSIONS).cloned().collect();
         omitted.extend((table.omissions.len() > NAMED_OMISSIONS).then(|| "further columns are omitted too".to_owned()));
         let deferrable = "its key is deferrable, so a statement that exchanges or shifts keys can lose rows in a copy; make the \

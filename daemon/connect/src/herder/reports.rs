@@ -13,7 +13,7 @@ use crate::{
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_env::Clock;
-use levada_table_sync::Review;
+use levada_table_sync::{ReportUnfilled, Review};
 use levada_telemetry::secrets;
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -142,6 +142,10 @@ impl TaskStatusListener for TaskReports {
             }
         }
         columns
+    }
+
+    fn unfilled_found(&self, task: &TaskId, report: ReportUnfilled) {
+        self.statuses.unfilled.put(&task.connector, report);
     }
 
     fn open_gaps(&self, task: &TaskId) -> Vec<String> {

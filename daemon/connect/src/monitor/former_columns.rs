@@ -1,11 +1,12 @@
-//! Publishes the columns that a source's tables have lost, so that sinks on any worker drop them from current tables.
+//! Publishes the columns that a source's tables have lost or renamed. On any worker, sinks then drop them from current
+//! tables, and the monitor finds those that have left a sink's selection.
 //!
 //! No record could do that: an idle table has none, and none shows whether its table is an archive.
 
-use super::state::Monitor;
-use crate::pipeline::Chain;
+use super::{state::Monitor, unfilled_columns};
+use crate::pipeline::{Chain, Profile};
 use levada_env::time::{self, Duration};
-use levada_table_sync::{LogRepair, Review, TableRecord};
+use levada_table_sync::{LogRepair, Renames, Review, TableRecord};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -20,6 +21,8 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
     let view = monitor.view();
     view.wait_ready().await;
 
+    let tables = &monitor.herder.offset_store.tables;
+    let mut sources = BTreeMap::<String, Migrated>::new();
     loop {
         let names = view.names();
         let keeps_current_rows =
@@ -27,45 +30,94 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
         let is_needed = names.iter().any(keeps_current_rows);
 
         // Only a source's owner has its tables.
-        for source in names.iter().filter(|name| monitor.herder.offset_store.tables.is_loaded(name)) {
-            let columns = if is_needed { of_source(&monitor, source) } else { BTreeMap::new() };
+        let mut earlier = std::mem::take(&mut sources);
+        for source in names.iter().filter(|name| tables.is_loaded(name)) {
+            let Some(profile) = monitor.profiles.get(source) else { continue };
+            let has_changed = tables.take_changed(source);
+            let migrated = match earlier.remove(source) {
+                Some(known) if !has_changed && Arc::ptr_eq(&known.profile, &profile) => known,
+                _ => Migrated::of(&monitor, source, profile),
+            };
+
+            let columns = if is_needed { of_source(&monitor, source, &migrated.unrouted) } else { BTreeMap::new() };
             let note = (!columns.is_empty()).then_some(columns);
             view.statuses.share(&view.statuses.notes.former_columns, source, note).await;
+
+            let note = (!migrated.renames.is_empty()).then(|| migrated.renames.clone());
+            view.statuses.share(&view.statuses.notes.renames, source, note).await;
+            sources.insert(source.clone(), migrated);
         }
+
+        unfilled_columns::check(&monitor);
         time::sleep(TICK).await;
     }
 }
 
-/// The former columns by topic.
-fn of_source(monitor: &Monitor, source: &str) -> BTreeMap<String, Vec<String>> {
-    let mut columns = BTreeMap::new();
-    let records = monitor.herder.offset_store.tables.select(source, |record| record.migrated.is_some());
-    let Some(profile) = monitor.profiles.get(source).filter(|_| !records.is_empty()) else { return columns };
+/// A source's migrated tables. They are routed again only once its tables or its profile have changed.
+struct Migrated {
+    profile: Arc<Profile>,
+    /// Those that keep their columns' names, and have their own topics to themselves.
+    unrouted: Vec<TableRecord>,
+    /// By topic, after the transforms.
+    renames: BTreeMap<String, Renames>,
+}
 
-    // A transform may give a former name to another column.
-    let chain = Chain::of(&profile);
-    if !chain.keeps_names {
-        return columns;
-    }
+impl Migrated {
+    fn of(monitor: &Monitor, source: &str, profile: Arc<Profile>) -> Self {
+        let tables = &monitor.herder.offset_store.tables;
+        let mut records = tables.select(source, |record| record.migrated.is_some());
+        let chain = Chain::of(&profile);
+        let renames = renames_by_topic(&records, &chain);
 
-    // Another table in the same topic may still have the column.
-    let is_routed = |record: &TableRecord| chain.route(&record.topic).as_ref() != Some(&record.topic);
-    let routed = monitor.herder.offset_store.tables.select(source, is_routed);
-    let shared: BTreeSet<_> = routed.iter().filter_map(|record| chain.route(&record.topic)).collect();
-
-    let mut bytes = 0;
-    for record in records {
-        if is_routed(&record) || shared.contains(&record.topic) {
-            continue;
+        // A transform may give a former name to another column.
+        if records.is_empty() || !chain.keeps_names {
+            return Self { profile, unrouted: Vec::new(), renames };
         }
 
-        let names = of_table(&record, &monitor.view().statuses.reviews.get(source, source, &record.table));
-        bytes += names.iter().chain([&record.topic]).map(|name| name.len() + 4).sum::<usize>();
+        // Another table in the same topic may still have the column.
+        let is_routed = |record: &TableRecord| chain.route(&record.topic).as_ref() != Some(&record.topic);
+        let routed = tables.select(source, is_routed);
+        let shared: BTreeSet<_> = routed.iter().filter_map(|record| chain.route(&record.topic)).collect();
+
+        records.retain(|record| !is_routed(record) && !shared.contains(&record.topic));
+        Self { profile, unrouted: records, renames }
+    }
+}
+
+fn renames_by_topic(records: &[TableRecord], chain: &Chain) -> BTreeMap<String, Renames> {
+    let mut topics = BTreeMap::<String, Renames>::new();
+    let mut bytes = 0;
+
+    for record in records {
+        let Some(history) = record.migrated.as_ref().filter(|history| !history.renames.is_empty()) else { continue };
+
+        // Most transforms whose route is unknown keep the topic.
+        let topic = chain.route(&record.topic).unwrap_or_else(|| record.topic.clone());
+        bytes += note_bytes(history.renames.keys().chain(history.renames.values()).chain([&topic]));
+        if bytes <= MAX_NOTE_BYTES {
+            topics.entry(topic).or_default().extend(history.renames.clone());
+        }
+    }
+    topics
+}
+
+/// The former columns by topic. They also depend on the reviews, which change on their own.
+fn of_source(monitor: &Monitor, source: &str, records: &[TableRecord]) -> BTreeMap<String, Vec<String>> {
+    let mut columns = BTreeMap::new();
+    let mut bytes = 0;
+
+    for record in records {
+        let names = of_table(record, &monitor.view().statuses.reviews.get(source, source, &record.table));
+        bytes += note_bytes(names.iter().chain([&record.topic]));
         if !names.is_empty() && bytes <= MAX_NOTE_BYTES {
-            columns.insert(record.topic, names);
+            columns.insert(record.topic.clone(), names);
         }
     }
     columns
+}
+
+fn note_bytes<'a>(names: impl Iterator<Item = &'a String>) -> usize {
+    names.map(|name| name.len() + 4).sum()
 }
 
 /// The former columns whose values no row needs. `own` is the source's review of the table.

@@ -28,6 +28,7 @@ mod slot_watch;
 mod startup;
 mod state;
 mod trimming;
+mod unfilled_columns;
 mod verdicts;
 mod verifications;
 mod verify_host;

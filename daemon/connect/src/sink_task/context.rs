@@ -12,11 +12,14 @@ use bytes::Bytes;
 use levada_bus::{BusError, ConsumedRecord, ConsumerOptions, PartitionRecords};
 use levada_connector_api::{
     ConnectorError, Diagnostic, DiagnosticKind, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, RawHeader,
-    Result, SinkRecord, SinkTaskContext, TaskState, TopicPartition, verify::REPAIR_HEADER,
+    Result, SinkRecord, SinkTaskContext, TaskState, TopicPartition,
+    extension::{Extension, Response, respond},
+    verify::REPAIR_HEADER,
 };
 use levada_converters::{Converter, HeaderConverter};
 use levada_env::{Instant, time};
 use levada_plugin_host::StageFailure;
+use levada_table_sync::ReportUnfilled;
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -269,6 +272,17 @@ impl SinkTaskContext for Context {
 
     fn former_columns(&self) -> BTreeMap<String, Vec<String>> {
         self.shared.runtime.listener.former_columns(&self.shared.id)
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        if name != ReportUnfilled::NAME {
+            return Ok(None);
+        }
+
+        respond(request, |report: ReportUnfilled| {
+            self.shared.runtime.listener.unfilled_found(&self.shared.id, report);
+            Ok(())
+        })
     }
 
     fn topic_id(&self, topic: &str) -> Option<String> {

@@ -23,6 +23,7 @@ mod stored_report;
 mod table_cache;
 mod topic;
 mod topic_claims;
+mod unfilled_tables;
 mod write_lease;
 
 pub(crate) use comparisons::{ComparisonBody, ComparisonMessage};

@@ -14,6 +14,7 @@ use crate::{
 use levada_bus::WriteRecord;
 use levada_connector_api::{Config, Diagnostic, TaskState};
 use levada_reconciler::{LogRepairs, OutdatedCopy};
+use levada_table_sync::Renames;
 use levada_verify::{Completeness, TableReport, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -355,6 +356,8 @@ declare_notes! {
     former_tables: BTreeMap<String, Option<u64>> = "levada-former-tables-", Name;
     /// The columns that current tables drop, by the topics of a CDC source.
     former_columns: BTreeMap<String, Vec<String>> = "levada-former-columns-", Connector;
+    /// The renamed columns, by the topics of a CDC source.
+    renames: BTreeMap<String, Renames> = "levada-renames-", Connector;
     /// For an import that was created with the offsets of a deleted one, how many there were.
     inherited_offsets: usize = "levada-inherited-", Connector;
     /// The claims of CDC sources to their tables' topics, under `TOPIC/SOURCE`.

@@ -14,6 +14,7 @@ use super::{
     status_state::{self, State, Status, StatusKey, StatusState, StatusValue},
     stored_report::{Admission, admit},
     topic::InternalTopic,
+    unfilled_tables::UnfilledTables,
     write_lease::WriteMode,
 };
 use levada_bus::{LostRecords, TopicRecord, WriteRecord};
@@ -53,6 +54,8 @@ pub struct StatusStore {
     pub(crate) notes: Notes,
     /// What has closed the reports of changed tables.
     pub(crate) reviews: Reviews,
+    /// What may become a stored report.
+    pub(crate) unfilled: UnfilledTables,
 }
 
 /// The keys whose current value has not been written to the topic yet. Pure state.
@@ -104,6 +107,7 @@ impl StatusStore {
             drained: Notify::new(),
             notes: Notes::default(),
             reviews: Reviews::default(),
+            unfilled: UnfilledTables::default(),
         })
     }
 

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, HashMap};
 struct OfConnector {
     tables: BTreeMap<(String, String), TableRecord>,
     is_loaded: bool,
+    /// Whether its tables have changed since [`TableCache::take_changed`].
+    has_changed: bool,
 }
 
 /// The tables by connector. They are noted as their offsets are written, because a read of the offsets topic waits for open
@@ -22,10 +24,11 @@ impl TableCache {
         let Some(key) = TableRecord::key(partition) else { return };
         let record = offset.and_then(|offset| TableRecord::parse(partition, offset));
         let mut all = self.0.lock();
-        let tables = &mut all.entry(connector.to_owned()).or_default().tables;
+        let known = all.entry(connector.to_owned()).or_default();
+        known.has_changed = true;
         match record {
-            Some(record) => tables.insert(key, record),
-            None => tables.remove(&key),
+            Some(record) => known.tables.insert(key, record),
+            None => known.tables.remove(&key),
         };
     }
 
@@ -35,6 +38,7 @@ impl TableCache {
         let mut all = self.0.lock();
         let known = all.entry(connector.to_owned()).or_default();
         known.is_loaded = true;
+        known.has_changed = true;
         for record in records {
             known.tables.entry((record.server.clone(), record.table.clone())).or_insert(record);
         }
@@ -43,6 +47,11 @@ impl TableCache {
     /// Whether it has all tables of a connector.
     pub(crate) fn is_loaded(&self, connector: &str) -> bool {
         self.0.lock().get(connector).is_some_and(|known| known.is_loaded)
+    }
+
+    /// Whether a connector's tables have changed since the last call. Only one reader may use this.
+    pub(crate) fn take_changed(&self, connector: &str) -> bool {
+        self.0.lock().get_mut(connector).is_some_and(|known| std::mem::take(&mut known.has_changed))
     }
 
     /// Forgets a connector whose offsets this worker no longer writes.

@@ -3,7 +3,7 @@
 use crate::{row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
-use levada_table_sync::Review;
+use levada_table_sync::{ReportUnfilled, Review};
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 /// A task of a connector.
@@ -67,6 +67,9 @@ pub trait TaskStatusListener: Send + Sync {
     fn former_columns(&self, _task: &TaskId) -> BTreeMap<String, Vec<String>> {
         BTreeMap::new()
     }
+
+    /// A sink task leaves columns of a table unfilled.
+    fn unfilled_found(&self, _task: &TaskId, _report: ReportUnfilled) {}
 
     /// A task has reported a new gap.
     fn gap_found(&self, _task: &TaskId, _gap: &Diagnostic) {}

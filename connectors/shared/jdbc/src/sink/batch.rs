@@ -117,7 +117,7 @@ impl<D: WritePath> Writer<D> {
         let ledger = Ledger::new(settings, context.connector())?;
         Ok(Self {
             ledger,
-            plans: Planner::new(problems),
+            plans: Planner::new(Arc::clone(&context), problems),
             typings: Typings::new(&settings.typing)?,
             context,
             progress: Progress::default(),

@@ -10,14 +10,14 @@ use super::{
     naming::TableName,
     native,
     plan_cache::PlanCache,
-    renamed_fields::RenamedFields,
     retry::ErrorClass,
     route::Route,
     shared_tables::SharedTables,
     srid::SpatialColumn,
     time_counts::{self, TimeCounts},
+    unfilled,
 };
-use levada_connector_api::{Diagnostic, Schema, SinkRecord, Struct, Value};
+use levada_connector_api::{Diagnostic, Schema, SinkRecord, SinkTaskContext, Struct, Value, extension::Extension};
 use levada_connector_support::problems::Problems;
 use levada_formats::typing::ColumnType;
 use std::{
@@ -263,11 +263,11 @@ pub(super) struct Planner<D: Catalog> {
     pub problems: Arc<Problems>,
     time_counts: TimeCounts,
     shared_tables: SharedTables,
-    renamed_fields: RenamedFields,
+    context: Arc<dyn SinkTaskContext>,
 }
 
 impl<D: Catalog> Planner<D> {
-    pub(super) fn new(problems: Arc<Problems>) -> Self {
+    pub(super) fn new(context: Arc<dyn SinkTaskContext>, problems: Arc<Problems>) -> Self {
         Self {
             plans: PlanCache::new(),
             tables: HashMap::new(),
@@ -275,7 +275,7 @@ impl<D: Catalog> Planner<D> {
             problems,
             time_counts: TimeCounts::default(),
             shared_tables: SharedTables::default(),
-            renamed_fields: RenamedFields::default(),
+            context,
         }
     }
 
@@ -394,7 +394,11 @@ impl<D: Catalog> Planner<D> {
         }
 
         self.time_counts.note(settings, &*table, &fields, &self.problems);
-        self.renamed_fields.note(settings, name, record, &self.problems);
+        if let Some(report) = unfilled::of_plan(&settings.fields, &table.names(), &fields, record)
+            && let Err(error) = report.call(|name, request| self.context.extension(name, request))
+        {
+            tracing::warn!(table = %name, %error, "the table's unfilled columns could not be checked");
+        }
         if let Some(report) = database.altered_values(&table, &fields) {
             self.problems.raise(report);
         }

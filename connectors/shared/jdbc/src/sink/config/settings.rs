@@ -63,6 +63,11 @@ impl FieldFilter {
         !self.include.is_empty() || !self.exclude.is_empty()
     }
 
+    /// The fields that the include list names for any topic.
+    pub(crate) fn included(&self) -> impl Iterator<Item = &str> {
+        self.include.iter().map(|entry| entry.split_once(':').map_or(entry.as_str(), |(_, field)| field))
+    }
+
     /// Whether a field of a topic is written.
     pub fn takes(&self, topic: &str, field: &str) -> bool {
         let named = |entry: &String| {
