@@ -96,6 +96,10 @@ def test_values_leave_the_files_and_the_manifests(daemons: Any, pg: postgres.Ser
     tables = Tables(daemons(), source(pg), ERASURE)
     tables.expect_stored(words, words)
 
+    # A crash before a commit leaves such a file. Its name has the table and the time.
+    file = next(pathlib.Path(tables.warehouse.directory("shop.public.t")).glob("data/*.parquet"))
+    pyarrow.parquet.write_table(pyarrow.table({"name": ["a removed"]}), file.with_name(f"0{file.name}"))
+
     pg.sql("DELETE FROM t WHERE id = 1; UPDATE t SET name = 'new' WHERE id = 2; ALTER TABLE idle DROP extra")
     tables.expect_stored({"m kept"}, words)
     tables.expect("idle", [(1,)])

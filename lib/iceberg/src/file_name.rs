@@ -31,10 +31,10 @@ pub(crate) fn of(location: &str) -> &str {
     location.rsplit('/').next().unwrap_or(location)
 }
 
-/// The age of a file, if this crate created it for this table.
-pub(crate) fn age_ms(location: &str, table_uuid: &str, now_ms: i64) -> Option<i64> {
+/// When a file was begun, if this crate created it for this table.
+pub(crate) fn created_ms(location: &str, table_uuid: &str) -> Option<i64> {
     // Hadoop's checksum files are hidden, and named after the files that they belong to.
     let name = Some(of(location)).filter(|name| !name.starts_with('.'))?;
     let (_, rest) = name.split_once(&marker(table_uuid))?;
-    Some(now_ms.saturating_sub(rest.split(['-', '.']).next()?.parse().ok()?))
+    rest.split(['-', '.']).next()?.parse().ok()
 }

@@ -15,6 +15,8 @@ const MAX_SNAPSHOT_AGE: &str = "history.expire.max-snapshot-age-ms";
 const MAX_SNAPSHOTS: &str = "levada.history.max-snapshots";
 /// The table property with the share of deleted rows from which a data file is rewritten.
 pub const DELETED_PERCENT: &str = "levada.rewrite.deleted-percent";
+/// An erasure has deleted orphan files that were begun up to this time, so no commit may add such a file.
+pub(crate) const ORPHAN_FENCE: &str = "levada.orphans.fence-ms";
 
 /// Adds the properties that keep a new table's metadata small, unless they are given.
 pub fn default_properties(given: &mut BTreeMap<String, String>) {
@@ -83,6 +85,10 @@ impl<'a> Properties<'a> {
     fn parsed<T: FromStr>(self, key: &str, expected: &str) -> Result<Option<T>> {
         let parse = |value: &String| value.trim().to_lowercase().parse().map_err(|_| invalid(key, value, expected));
         self.0.get(key).map(parse).transpose()
+    }
+
+    pub(crate) fn orphan_fence_ms(self) -> Result<i64> {
+        Ok(self.parsed::<i64>(ORPHAN_FENCE, "the current time in milliseconds since 1970")?.unwrap_or(i64::MIN))
     }
 
     fn number(self, key: &str) -> Result<Option<u64>> {

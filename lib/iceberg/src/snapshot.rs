@@ -5,6 +5,7 @@ use crate::{
     data_file::FileId,
     file_name::{self, MAX_COMMIT_AGE_MS},
     manifest::{Entry, Manifest, ManifestWriter, Status, assign_row_ids, encode_list},
+    properties::Properties,
     summary, tiers,
 };
 use std::{
@@ -84,11 +85,17 @@ impl Table {
         if reference.kind == RefKind::Tag {
             return Err(Error::Invalid(format!("{branch:?} is a tag, which cannot be committed to; choose a branch")));
         }
-        let age_ms = |file: &DataFile| file_name::age_ms(&file.path, &metadata.table_uuid, now_ms);
-        let is_too_old = |file: &&DataFile| change.published_from.is_none() && age_ms(file) > Some(MAX_COMMIT_AGE_MS);
+
+        let fence_ms =
+            Properties(&metadata.properties).orphan_fence_ms()?.max(now_ms.saturating_sub(MAX_COMMIT_AGE_MS));
+        let is_too_old = |file: &&DataFile| {
+            let created_ms = file_name::created_ms(&file.path, &metadata.table_uuid);
+            change.published_from.is_none() && created_ms.is_some_and(|at_ms| at_ms <= fence_ms)
+        };
         if let Some(file) = change.added.iter().find(is_too_old) {
             return Err(Error::Conflict(format!("{} is so old that it may have been removed as an orphan", file.path)));
         }
+
         let parent = self.base(branch)?;
         let mut snapshot = Snapshot {
             snapshot_id: change.snapshot_id,

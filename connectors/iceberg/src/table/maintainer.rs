@@ -313,9 +313,13 @@ impl Shared {
             options.now_ms = now_ms();
             let done = table.maintain(&*self.services.catalog, ident, &options)?;
             if done.rewritten_data_files == 0 && done.expired_snapshots == 0 {
-                return Ok(());
+                break;
             }
         }
+
+        // The files that a crash has left behind have the values too.
+        let search = Maintenance { rewrite: false, expire: false, remove_orphans: true, ..options };
+        table.maintain(&*self.services.catalog, ident, &search).map(drop)
     }
 }
 

@@ -72,7 +72,7 @@ impl Step<'_> {
         let root = self.table.metadata.location.trim_end_matches('/');
         let [data, metadata] = ["data", "metadata"].map(|kind| self.table.properties().directory(root, kind));
         let is_below = |directory: &str| location.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'));
-        let has_written = file_name::age_ms(location, &self.table.metadata.table_uuid, self.options.now_ms).is_some();
+        let has_written = file_name::created_ms(location, &self.table.metadata.table_uuid).is_some();
         (has_written || [root, &data, &metadata].into_iter().any(is_below))
             && location.split('/').all(|segment| segment != "..")
     }

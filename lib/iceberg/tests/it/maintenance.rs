@@ -381,3 +381,27 @@ fn only_the_tables_own_old_and_unreferenced_files_are_orphans() {
     assert_no_loss_or_leak(&fixture);
     assert_eq!(fixture.rows(MAIN_BRANCH).len(), 4);
 }
+
+#[test]
+fn an_erasure_removes_young_orphans_and_fences_their_writer() {
+    let mut fixture = fragmented(&[]);
+    let lost = Change { snapshot_id: 7, ..fixture.prepare(MAIN_BRANCH, &[(0, Some(1))].into()) };
+    let in_flight = fixture.table.stage(MAIN_BRANCH, &lost, fixture.now_ms).unwrap().commit;
+
+    let removed = [0, i64::MAX, i64::MAX].map(|superseded_before_ms| {
+        let erasure = Some(Erasure { last_sequence_number: 0, superseded_before_ms });
+        let options = Maintenance { erasure, expire: false, remove_orphans: true, ..fixture.options(MAIN_BRANCH) };
+        fixture.table.maintain(&fixture.catalog, &fixture.ident, &options).unwrap().orphan_files
+    });
+    assert_eq!(removed, [0, 5, 0]);
+    assert_eq!(fixture.table.metadata().snapshots.len(), 5, "only a search that finds orphans commits");
+    assert_no_loss_or_leak(&fixture);
+
+    let sent = fixture.catalog.commit(&fixture.ident, &in_flight.requirements, &in_flight.updates);
+    assert!(matches!(sent, Err(CatalogError::Conflict(_))));
+    let retried = fixture.load().stage(MAIN_BRANCH, &lost, fixture.now_ms);
+    assert!(matches!(retried, Err(Error::Conflict(_))));
+
+    fixture.upsert(MAIN_BRANCH, [(0, 1)]);
+    assert_eq!(fixture.rows(MAIN_BRANCH), Rows::from([(0, 1), (1, 0), (2, 0), (3, 0)]));
+}
