@@ -88,6 +88,25 @@ def test_the_tables_have_the_rows_and_columns_of_the_database(daemons: Any, pg: 
     assert "in the folder shop.public.t of sink files" in nested.text
 
 
+def test_an_edit_that_would_convert_the_tables_is_rejected(daemons: Any) -> None:
+    upsert = "iceberg.tables.upsert-mode-enabled"
+    worker = create(daemons(), lake=CURRENT)
+
+    def patch(keys: dict[str, str | None]) -> Any:
+        return worker.call("PATCH", "/connectors/lake/config", keys)
+
+    rejected = patch({upsert: None})
+    assert rejected.status == 400
+    assert f"keep {upsert}=true" in rejected.text
+
+    assert patch({upsert: None, "iceberg.catalog.warehouse": "history"}).status == 200
+    assert f"remove {upsert}" in patch({upsert: "true"}).text
+
+    worker.put("/connectors/lake/stop")
+    worker.wait_for_states("lake", "STOPPED")
+    assert patch({upsert: "true"}).status == 200
+
+
 def test_values_leave_the_files_and_the_manifests(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     words = {"a removed", "z replaced", "m kept", "unwanted"}
     pg.sql("""CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, 'a removed'), (2, 'z replaced');

@@ -28,14 +28,15 @@ pub(crate) fn check_kind(metadata: &TableMetadata, keys: &Keys) -> Result<(), Co
 
     let reason = match (is_current, keys.is_current()) {
         (true, false) => {
-            "it is a current table, which needs preset=changes and iceberg.tables.upsert-mode-enabled=true"
+            "it is a current table; stop this sink, set preset=changes and iceberg.tables.upsert-mode-enabled=true and \
+             resume it, or"
         }
         (false, true) if !metadata.snapshots.is_empty() => {
-            "it has a history or another writer's rows, which iceberg.tables.upsert-mode-enabled=true would delete"
+            "it has a history or another writer's rows, which iceberg.tables.upsert-mode-enabled=true would delete;"
         }
         _ => return Ok(()),
     };
     Err(ConnectorError::config(format!(
-        "{reason}; give this sink another iceberg.catalog.warehouse or iceberg.tables.name-template"
+        "{reason} give this sink another iceberg.catalog.warehouse or iceberg.tables.name-template"
     )))
 }

@@ -71,6 +71,7 @@ impl Connectors {
         let examined = pipeline_checks::examine(&self.monitor, &config).await;
         if let Some(end) = &examined {
             self.reject_before_upgrade(&end.profile)?;
+            self.reject_conversion(&end.profile)?;
             self.reject_collision(&end.profile)?;
             table_collisions::reject(&self.monitor, &end.profile, &self.replaced).await?;
         }
@@ -234,6 +235,29 @@ impl Connectors {
             return Err(HerderError::BadRequest(message.to_owned()));
         }
         Ok(())
+    }
+
+    /// A sink converts no history to current tables or back, so such an edit would stop all its tables. A stopped sink
+    /// may change, because the user may have dropped its tables, or have created it with the wrong kind.
+    fn reject_conversion(&self, sink: &Profile) -> Result<(), HerderError> {
+        let Some(before) = self.monitor.profiles.get(&sink.name) else { return Ok(()) };
+        let output = &sink.declaration.exclusive_output;
+        let has_same_tables = output.is_some() && *output == before.declaration.exclusive_output;
+        let is_active = self.view().target_state(&sink.name).is_some_and(|state| state != TargetState::Stopped);
+        if !has_same_tables || !is_active {
+            return Ok(());
+        }
+
+        let reason = match (before.declaration.rows.keeps_current_rows, sink.declaration.rows.keeps_current_rows) {
+            (true, false) => "current tables cannot become a history; keep iceberg.tables.upsert-mode-enabled=true",
+            (false, true) => "a history cannot become current tables; remove iceberg.tables.upsert-mode-enabled",
+            _ => return Ok(()),
+        };
+        Err(HerderError::BadRequest(format!(
+            "{reason}, or also change iceberg.catalog.warehouse or iceberg.tables.name-template. If the tables do not \
+             exist or already have the new kind, stop connector {} before this change",
+            sink.name
+        )))
     }
 
     /// Rejects a second sink on a folder, and a source that would import its own records. Connectors that already
