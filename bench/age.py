@@ -9,8 +9,10 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
+import pg8000.native
+
 from lake_costs import INTERVAL, KEPT_SNAPSHOTS, bucket_sink, create, iceberg_sink
-from measure import connect, cpu_seconds, daemon, figure, fresh, levada
+from measure import connect, cpu_seconds, daemon, figure, fresh, levada, median
 from verify import TABLE as WIDE_TABLE
 
 # isort: split
@@ -20,14 +22,20 @@ from iceberg_readers import Warehouse, duckdb_process, duckdb_query
 
 PARTS = ["read", "directory", "bucket", "memory"]
 TARGETS = ["files", "history", "current"]
+# Current tables that get only the first read. They are queried at each age, so that the machine's load affects both sides.
+FRESH = "fresh"
 TOPIC = "bench.public.items"
 NARROW_TABLE = """CREATE TABLE items AS SELECT n::bigint AS id, n % 1000 AS qty FROM generate_series(1, {rows}) n;
                   ALTER TABLE items ADD PRIMARY KEY (id); ANALYZE items"""
-QUERY = "SELECT count(*), sum(qty), sum(price), max(note) FROM "
+# Deletes cost the same for each row however many columns are read, so the narrowest query is the worst case.
+QUERIES = {"query": "SELECT count(*), sum(qty), sum(price), max(note) FROM ", "one_sum": "SELECT sum(qty) FROM "}
 UPDATES_PER_COMMIT = 100
 # A process's CPU time has a resolution of 10 ms, so a query is repeated until it has used this much.
 QUERY_CPU_SECONDS = 0.5
-TIMEOUT_SECONDS = 3600
+STALL_SECONDS = 300
+QUIET_SECONDS = 1
+# Otherwise a sink that has just committed leaves the next transaction until it is idle.
+PROMPT_COMMITS = "offset.flush.interval.ms=5"
 # A table also keeps all snapshots of the last minute. These properties leave those of one commit a minute.
 RETENTION = {"iceberg.tables.auto-create-props.history.expire.max-snapshot-age-ms": "1",
              "iceberg.tables.auto-create-props.history.expire.min-snapshots-to-keep": str(KEPT_SNAPSHOTS)}
@@ -45,7 +53,7 @@ class Store:
 
     def sink(self, target: str, interval_ms: int) -> dict[str, str]:
         if target != "files":
-            upserts = {"iceberg.tables.upsert-mode-enabled": str(target == "current").lower()}
+            upserts = {"iceberg.tables.upsert-mode-enabled": str(target != "history").lower()}
             return iceberg_sink(self.warehouse(target), interval_ms) | RETENTION | upserts
 
         place = bucket_sink(target, self.url) if self.url else {"connector.class": "DirectorySink", "path": self.root}
@@ -65,6 +73,22 @@ class Store:
                     sizes.append(path.stat().st_size)
         return sizes
 
+    def settled_sizes(self, target: str) -> list[int]:
+        """Waits for maintenance, whose commits can fail a query."""
+        before = None
+        while (sizes := sorted(self.sizes(target))) != before:
+            before = sizes
+            time.sleep(QUIET_SECONDS)
+        return sizes
+
+    def layout(self, target: str) -> dict[str, float]:
+        """What the cost of an Iceberg table's query follows from."""
+        table = self.warehouse(target).load(TOPIC)
+        summary = table.current_snapshot().summary
+        return {"snapshots": len(table.snapshots()), "data_files": int(summary["total-data-files"]),
+                "delete_files": int(summary["total-delete-files"]),
+                "deleted_percent": 100 * int(summary["total-position-deletes"]) / int(summary["total-records"])}
+
 
 class Pipeline:
     """A source of the table `items`, and sinks that are named after their targets."""
@@ -72,6 +96,7 @@ class Pipeline:
     def __init__(self, node: Any, server: Any, rows: int, targets: list[str]) -> None:
         self.node = node
         self.server = server
+        self.session = pg8000.native.Connection("postgres", host="127.0.0.1", port=server.port)
         self.rows = rows
         self.worker = connect.Connect(node.rest_url)
         self.offsets = dict.fromkeys(targets, 0)
@@ -82,18 +107,19 @@ class Pipeline:
         return int(offsets[0]["offset"]["kafka_offset"]) if offsets else 0
 
     def wait_for_records(self, count: int) -> None:
-        began = time.monotonic()
         for target, before in self.offsets.items():
+            first_seen_at: dict[int, float] = {}
             while (offset := self.committed(target)) < before + count:
-                waited = time.monotonic() - began
-                assert waited < TIMEOUT_SECONDS, self.node.log_tail()
+                now = time.monotonic()
+                waited = now - first_seen_at.setdefault(offset, now)
+                assert waited < STALL_SECONDS, self.node.log_tail()
                 time.sleep(min(0.005 + waited / 10, 0.5))
             self.offsets[target] = offset
 
     def update(self, count: int = UPDATES_PER_COMMIT) -> None:
         """Updates random rows in one transaction, and waits until each sink has committed them."""
         ids = self.dice.sample(range(1, self.rows + 1), count)
-        self.server.sql(f"UPDATE items SET qty = qty + 1 WHERE id = ANY (ARRAY{ids})")
+        self.session.run(f"UPDATE items SET qty = qty + 1 WHERE id = ANY (ARRAY{ids})")
         self.wait_for_records(count)
 
     def run(self, *words: str) -> None:
@@ -109,106 +135,126 @@ def database(definition: str, rows: int) -> Iterator[Any]:
 
 
 @contextlib.contextmanager
-def loaded(server: Any, rows: int, sinks: dict[str, dict[str, str]]) -> Iterator[Pipeline]:
-    """Yields a new node's pipeline once its sinks have all rows."""
-    node = daemon("age-levada")
+def loaded(server: Any, rows: int, sinks: dict[str, dict[str, str]], is_prompt: bool = False) -> Iterator[Pipeline]:
+    """Yields a new node's pipeline once its sinks have all rows. If it `is_prompt`, no transaction waits for a timer."""
+    node = daemon("age-levada", *([PROMPT_COMMITS] if is_prompt else []))
     try:
         pipeline = Pipeline(node, server, rows, list(sinks))
         for name, config in sinks.items():
             create(pipeline.worker, name, config)
         create(pipeline.worker, "bench", {
-            "connector.class": "PostgresSource", "preset": "changes", "topic.prefix": "bench", "commit.interval.ms": "0",
+            "connector.class": "PostgresSource", "preset": "changes", "topic.prefix": "bench",
             "database.hostname": "127.0.0.1", "database.port": str(server.port), "database.user": "postgres",
-            "database.dbname": "postgres"})
+            "database.dbname": "postgres"} | ({"commit.interval.ms": "0"} if is_prompt else {}))
 
         pipeline.wait_for_records(rows)
         yield pipeline
+        pipeline.session.close()
     finally:
         node.stop()
         server.sql("""SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots;
                       SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots""")
 
 
-def first_reads(server: Any, rows: int) -> None:
-    seconds = {}
-    for target in TARGETS:
-        with loaded(server, rows, {target: Store().sink(target, 3000)}) as pipeline:
-            seconds[target] = cpu_seconds(pipeline.node.pid)
-            figure("age", what="first read", target=target, rows=rows, cpu_s=seconds[target],
-                   peak_mb=pipeline.node.peak_memory_mb())
-    figure("age", what="first read", target="current", times_history=seconds["current"] / seconds["history"], aim=1.3)
+def first_reads(server: Any, options: argparse.Namespace) -> None:
+    def read(target: str) -> float:
+        store = Store()
+        with loaded(server, options.rows, {target: store.sink(target, 3000)}) as pipeline:
+            store.settled_sizes(target)
+            seconds = float(cpu_seconds(pipeline.node.pid))
+            figure("age", what="first read", target=target, rows=options.rows, cpu_s=seconds, peak_mb=pipeline.node.peak_memory_mb())
+        return seconds
+
+    rounds = [{target: read(target) for target in options.age_targets} for _ in range(options.runs)]
+    if {"current", "history"} <= set(options.age_targets):
+        ratio = median([seconds["current"] / seconds["history"] for seconds in rounds])
+        figure("age", what="first read", target="current", times_history=ratio, aim=1.3)
 
 
-def query_cpu_seconds(pipeline: Pipeline, store: Store, target: str) -> float:
+def query_cpu_seconds(pipeline: Pipeline, store: Store, target: str, select: str) -> float:
     """Files and a history need their view, so its script counts too."""
-    query = QUERY + "{table}"
-    if target != "current":
-        query = pipeline.worker.get(f"/v1/connectors/{target}/sql").body["sql"] + QUERY + "items"
-    expected = pipeline.server.sql(QUERY + "items")
+    query = select + "{table}"
+    if target in ("files", "history"):
+        query = pipeline.worker.get(f"/v1/connectors/{target}/sql").body["sql"] + select + "items"
+    expected = None if target == FRESH else pipeline.server.sql(select + "items")
 
     duckdb_query(store.warehouse(target), TOPIC, "SELECT 1")
     before = cpu_seconds(duckdb_process().pid)
     runs = 0
     while (used := float(cpu_seconds(duckdb_process().pid) - before)) < QUERY_CPU_SECONDS:
         (row,) = duckdb_query(store.warehouse(target), TOPIC, query).to_pylist()
-        assert "|".join(map(str, row.values())) == expected, (target, row, expected)
+        assert expected in (None, "|".join(map(str, row.values()))), (target, row, expected)
         runs += 1
     return used / runs
 
 
-def costs(pipeline: Pipeline, store: Store, requests: collections.Counter[str]) -> dict[str, dict[str, float]]:
-    """Measures each target. The restart includes the first commit after it."""
-    found = {}
-    for target in TARGETS:
-        query_cpu_s = query_cpu_seconds(pipeline, store, target)
-        sizes = store.sizes(target)
-        found[target] = {"query_cpu_s": query_cpu_s, "objects": len(sizes), "stored_mb": sum(sizes) / 1e6}
-        if target != "files":
-            found[target]["snapshots"] = len(store.warehouse(target).load(TOPIC).snapshots())
+def costs(pipeline: Pipeline, store: Store, target: str, requests: collections.Counter[str]) -> dict[str, float]:
+    sizes = store.settled_sizes(target)
+    found: dict[str, float] = {"objects": len(sizes), "stored_mb": sum(sizes) / 1e6}
+    if target != "files":
+        found |= store.layout(target)
 
-        requests.clear()
-        before = cpu_seconds(pipeline.node.pid)
-        pipeline.run("verify", target)
-        found[target]["verify_cpu_s"] = cpu_seconds(pipeline.node.pid) - before
-        if store.url:
-            found[target]["verify_requests"] = requests[target]
+    for name, select in QUERIES.items():
+        seconds = query_cpu_seconds(pipeline, store, target, select)
+        found[f"{name}_cpu_s"] = seconds
+        found[f"{name}_times_fresh"] = seconds / query_cpu_seconds(pipeline, store, FRESH, select)
 
-    pipeline.node.stop()
     requests.clear()
-    pipeline.node.start()
-    pipeline.update()
+    before = cpu_seconds(pipeline.node.pid)
+    pipeline.run("verify", target)
+    found["verify_cpu_s"] = cpu_seconds(pipeline.node.pid) - before
     if store.url:
-        for target in TARGETS:
-            found[target]["restart_requests"] = requests[target]
+        found["verify_requests"] = requests[target]
     return found
 
 
-def age(server: Any, rows: int, ages: list[int], store: Store, requests: collections.Counter[str]) -> None:
-    place = "bucket" if store.url else "directory"
-    with loaded(server, rows, {target: store.sink(target, 3000) for target in TARGETS}) as pipeline:
-        when_fresh = {}
-        for target in TARGETS:
-            pipeline.run("freshness", target, "--until", "now", "--wait", "300s")
-            pipeline.offsets[target] = pipeline.committed(target)
-            when_fresh[target] = query_cpu_seconds(pipeline, store, target)
-            figure("age", store=place, target=target, rows=rows, commits=0, query_cpu_s=when_fresh[target])
+def end_first_read(pipeline: Pipeline) -> None:
+    """From now on, each transaction becomes one commit or one file, except in the fresh table."""
+    # Offsets also count transaction markers, so the last rows may still be on their way.
+    pipeline.run("freshness", "bench", "--until", "now", "--wait", f"{STALL_SECONDS}s")
 
-            # From now on, each transaction becomes one commit or one file.
-            keys = {"flush.size": str(UPDATES_PER_COMMIT)} if target == "files" else {INTERVAL: "0"}
-            assert pipeline.worker.call("PATCH", f"/connectors/{target}/config", keys).status == 200
+    pipeline.worker.put(f"/connectors/{FRESH}/stop")
+    pipeline.worker.wait_for_states(FRESH, "STOPPED")
+    assert pipeline.worker.call("DELETE", f"/connectors/{FRESH}").status == 204
+    del pipeline.offsets[FRESH]
+
+    for target in pipeline.offsets:
+        pipeline.offsets[target] = pipeline.committed(target)
+        keys = {"flush.size": str(UPDATES_PER_COMMIT)} if target == "files" else {INTERVAL: "0"}
+        assert pipeline.worker.call("PATCH", f"/connectors/{target}/config", keys).status == 200
+
+
+def age(server: Any, options: argparse.Namespace, store: Store, requests: collections.Counter[str]) -> None:
+    place = "bucket" if store.url else "directory"
+    sinks = {target: store.sink(target, 3000) for target in [FRESH, *options.age_targets]}
+
+    with loaded(server, options.rows, sinks, is_prompt=True) as pipeline:
+        end_first_read(pipeline)
+        store.settled_sizes(FRESH)
+        figure("age", store=place, target=FRESH, rows=options.rows, **store.layout(FRESH))
 
         done = 0
-        for commits in sorted(ages):
+        for commits in sorted(options.ages):
+            began = time.monotonic()
             for _ in range(done, commits):
                 pipeline.update()
+            figure("age", store=place, commits=commits, aging_s=time.monotonic() - began)
+            done = commits
 
-            for target, found in costs(pipeline, store, requests).items():
-                figure("age", store=place, target=target, rows=rows, commits=commits,
-                       query_times_fresh=found["query_cpu_s"] / when_fresh[target], **found)
-            done = commits + 1
+            for target in options.age_targets:
+                figure("age", store=place, target=target, rows=options.rows, commits=commits, **costs(pipeline, store, target, requests))
+
+            if store.url:
+                # A restart includes the first commit after it.
+                pipeline.node.stop()
+                requests.clear()
+                pipeline.node.start()
+                pipeline.update()
+                done += 1
+                figure("age", what="a restart's requests", commits=commits, **{target: requests[target] for target in options.age_targets})
 
 
-def age_in_bucket(server: Any, rows: int, ages: list[int]) -> None:
+def age_in_bucket(server: Any, options: argparse.Namespace) -> None:
     requests: collections.Counter[str] = collections.Counter()
 
     def count(request: iceberg_servers.Request) -> Any:
@@ -218,7 +264,7 @@ def age_in_bucket(server: Any, rows: int, ages: list[int]) -> None:
         return request.forward()
 
     with iceberg_servers.moto(fresh("age-store")) as upstream, iceberg_servers.proxy(upstream, count) as url:
-        age(server, rows, ages, Store(url), requests)
+        age(server, options, Store(url), requests)
 
 
 def memory(keys: int) -> None:
@@ -238,11 +284,11 @@ def main(options: argparse.Namespace) -> None:
     if parts - {"memory"}:
         with database(WIDE_TABLE, options.rows) as server:
             if "read" in parts:
-                first_reads(server, options.rows)
+                first_reads(server, options)
             if "directory" in parts:
-                age(server, options.rows, options.ages, Store(), collections.Counter())
+                age(server, options, Store(), collections.Counter())
             if "bucket" in parts:
-                age_in_bucket(server, options.rows, options.ages)
+                age_in_bucket(server, options)
 
     if "memory" in parts:
         for keys in options.age_keys:

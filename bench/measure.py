@@ -14,7 +14,7 @@ sys.path.insert(0, str(ROOT / "tests/foreign"))
 import connect  # noqa: E402  (the suites' own helpers)
 import levada  # noqa: E402
 
-WORK = ROOT / "target/bench"
+WORK = pathlib.Path(os.environ.get("LEVADA_BENCH_DIR", ROOT / "target/bench")).resolve()
 PEER = ROOT / "target/peers/kafka"
 TICKS = os.sysconf("SC_CLK_TCK")
 # For sections that compare with at-least-once peers, or count records by end offsets.

@@ -4,7 +4,8 @@
     make bench                                   everything, Levada and the Apache peer
     make bench ARGS='files --runs 5 --no-peer'   one section, Levada alone
 
-Figures compare within one run on one quiet machine; across machines they say little."""
+Figures compare within one run on one quiet machine; across machines they say little.
+Runs at the same time need different directories, which LEVADA_BENCH_DIR names."""
 import argparse
 import os
 import platform
@@ -68,7 +69,7 @@ def main():
     parser.add_argument("--rows", type=int, default=1_000_000, help="rows of the PostgreSQL and MySQL snapshots, and of the age section")
     parser.add_argument("--events", type=int, default=300_000, help="changes of their catch-up")
     parser.add_argument("--upserts", type=int, default=200_000, help="rows that PostgreSQL's sink writes")
-    parser.add_argument("--tables", type=int, default=1000, help="small tables of the tables and mirror sections")
+    parser.add_argument("--tables", type=int, default=1000, help="small tables of the tables, mirror and verify-costs sections")
     parser.add_argument("--scale", type=int, default=22, help="pgbench's scale in the mirror section, with 100,000 rows each; 0 skips that part")
     parser.add_argument("--large", action="store_true", help="also copy ten times these rows, for the node's memory")
     parser.add_argument("--rekeyed", type=int, default=1_000_000, help="rows of the table whose key the rekey section changes")
@@ -91,6 +92,7 @@ def main():
     parser.add_argument("--shape-size", type=float, default=1.0, help="factor for its numbers of tables, rows and seconds")
     parser.add_argument("--shape-databases", nargs="+", choices=shapes.DATABASES, default=shapes.DATABASES, help="its databases")
     parser.add_argument("--age-parts", nargs="+", choices=age.PARTS, default=age.PARTS, help="parts of the age section")
+    parser.add_argument("--age-targets", nargs="+", choices=age.TARGETS, default=age.TARGETS, help="its targets")
     parser.add_argument("--ages", nargs="+", type=int, default=[300, 3000], help="commits after which it measures the targets")
     parser.add_argument("--age-keys", nargs="+", type=int, default=[1_000_000, 20_000_000], help="keys for which it measures memory")
     parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave out the peers, and the last release in the shapes section")

@@ -1,18 +1,24 @@
 """Word count with a topic between, and a join with a table, by one thread with stores on disk: levada-streams on Levada, and Kafka Streams on
-Apache Kafka. Records are lines of four words; each gives one joined record and four counts."""
+Apache Kafka. Records are lines of four words; each gives one joined record and four counts.
+
+With LEVADA_EARLIER_BIN, that binary and the streams-bench beside it run too, in turns with the current ones."""
 import os
+import pathlib
 import random
 import subprocess
 
 from confluent_kafka import Producer
 
-from measure import Peer, cpu_seconds, daemon, figure, fresh, levada, memory_mb
+from measure import Peer, cpu_seconds, daemon, earlier_binary, figure, fresh, levada, median, memory_mb
 
 import admin
 
 USERS = 10_000
 TOPICS = ["st-users", "st-lines", "st-joined", "st-counts"]
 PEER = levada.TOOLS / "kafka-streams"
+GUARANTEES = ["at_least_once", "exactly_once_v2"]
+# The guarantee and, for a count in windows, the setting of the watermarks.
+CASES = [*((guarantee, None) for guarantee in GUARANTEES), *(("exactly_once_v2", f"watermark.enabled={value}") for value in ("true", "false"))]
 
 
 def generate(bootstrap, lines):
@@ -40,6 +46,7 @@ def generate(bootstrap, lines):
 
 
 def run(who, command, bootstrap, brokers, guarantee, lines, *more):
+    """Returns the elapsed seconds, and the application's CPU seconds."""
     settings = [f"state.dir={fresh('streams-state')}", f"processing.guarantee={guarantee}", *more]
     before = cpu_seconds(*brokers)
     with open(fresh("streams-log") / "application.log", "wb") as log:
@@ -49,36 +56,53 @@ def run(who, command, bootstrap, brokers, guarantee, lines, *more):
         if not answer:
             raise SystemExit(f"{who} ended: {log.name}")
         seconds, millions = float(answer), lines / 1e6
+        cpu = cpu_seconds(process.pid)
         figure("streams", who=who, guarantee=guarantee, records=lines, records_per_s=round(lines / seconds),
-               cpu_s_per_million=cpu_seconds(process.pid) / millions, peak_memory_mb=memory_mb("VmHWM", process.pid),
+               cpu_s_per_million=cpu / millions, peak_memory_mb=memory_mb("VmHWM", process.pid),
                broker_cpu_s_per_million=(cpu_seconds(*brokers) - before) / millions)
         process.stdin.close()
         process.wait(120)
+    return seconds, cpu
+
+
+def on_levada(who: str, binary: pathlib.Path, program: str, guarantee: str, watermarks: str | None, lines: int) -> tuple[float, float]:
+    home = daemon("streams-levada", binary=binary)
+    try:
+        generate(home.bootstrap, lines)
+        if watermarks is None:
+            return run(who, [program], home.bootstrap, [home.pid], guarantee, lines)
+        return run(f"{who}, windows, {watermarks}", ["env", "WINDOWS=1", program], home.bootstrap, [home.pid], guarantee, lines, watermarks)
+    finally:
+        home.stop()
+
+
+def sides() -> list[tuple[str, pathlib.Path, str]]:
+    """The name, the broker and the application of each release, the current one last."""
+    current = ("levada-streams", levada.BINARY, os.environ.get("STREAMS_BENCH", str(levada.BINARY.with_name("streams-bench"))))
+    earlier = earlier_binary()
+    if earlier is None:
+        return [current]
+
+    program = earlier.with_name("streams-bench")
+    if not program.exists():
+        print(f"skipped earlier binary: there is no {program}", flush=True)
+        return [current]
+    return [("earlier binary", earlier, str(program)), current]
 
 
 def main(options):
-    guarantees = ["at_least_once", "exactly_once_v2"]
-    for number in range(options.runs):
-        for guarantee in guarantees:
-            home = daemon(f"streams-{number}")
-            try:
-                generate(home.bootstrap, options.lines_of_words)
-                run("levada-streams", [os.environ.get("STREAMS_BENCH", str(levada.BINARY.with_name("streams-bench")))], home.bootstrap, [home.pid], guarantee, options.lines_of_words)
-            finally:
-                home.stop()
-        for enabled in ("true", "false"):
-            home = daemon(f"streams-{number}")
-            try:
-                generate(home.bootstrap, options.lines_of_words)
-                command = ["env", "WINDOWS=1", os.environ.get("STREAMS_BENCH", str(levada.BINARY.with_name("streams-bench")))]
-                run(f"levada-streams, windows, watermark.enabled={enabled}", command, home.bootstrap, [home.pid], "exactly_once_v2",
-                    options.lines_of_words, f"watermark.enabled={enabled}")
-            finally:
-                home.stop()
+    releases = sides()
+    for guarantee, watermarks in CASES:
+        rounds = [[on_levada(*side, guarantee, watermarks, options.lines_of_words) for side in releases] for _ in range(options.runs)]
+        if len(releases) > 1:
+            figure("streams", guarantee=guarantee, windows=watermarks,
+                   times_earlier_seconds=median([now / before for (before, _), (now, _) in rounds]),
+                   times_earlier_cpu=median([now / before for (_, before), (_, now) in rounds]))
+
     if not options.peer:
         return
     java = ["java", "-Xmx1g", "-cp", f"{PEER}/classes:{PEER}/libs/*", "StreamsBench"]
-    for guarantee in guarantees:
+    for guarantee in GUARANTEES:
         peer = Peer("broker")
         try:
             generate(peer.bootstrap, options.lines_of_words)

@@ -83,8 +83,8 @@ def mirror(source: Database, own: Node, options: argparse.Namespace) -> Iterator
             distance.is_far = True
             began = time.monotonic()
             run(own, "verify", "bench")
-            yield {"tables": options.tables, "seconds": time.monotonic() - began, "connections": len(distance.connections),
-                   "round_trips_per_table": sum(map(len, distance.connections)) / options.tables}
+            yield {"tables": options.tables, "larger_tables": len(sizes[::LARGER_EVERY]), "seconds": time.monotonic() - began,
+                   "connections": len(distance.connections), "round_trips_per_table": sum(map(len, distance.connections)) / options.tables}
         finally:
             # The relay waits for its connections to end.
             own.daemon.process.kill()
@@ -136,6 +136,9 @@ def bucket(source: Database, own: Node, _options: argparse.Namespace) -> Iterato
         yield downloads.take("repair of one row", began)
 
         run(own, "resync", "shop", "shop.t", "--yes")
+        wait()
+        downloads.widths.clear()
+
         began = time.monotonic()
         run(own, "verify", "lake")
         yield downloads.take("verification after a truncation", began)
