@@ -90,7 +90,8 @@ def test_the_tables_have_the_rows_and_columns_of_the_database(daemons: Any, pg: 
 
 def test_an_edit_that_would_convert_the_tables_is_rejected(daemons: Any) -> None:
     upsert = "iceberg.tables.upsert-mode-enabled"
-    worker = create(daemons(), lake=CURRENT)
+    worker = create(daemons())
+    assert worker.create("lake", CURRENT).status == 201
 
     def patch(keys: dict[str, str | None]) -> Any:
         return worker.call("PATCH", "/connectors/lake/config", keys)
