@@ -75,7 +75,7 @@ class Store:
 
     def settled_sizes(self, target: str) -> list[int]:
         """Waits for maintenance, whose commits can fail a query."""
-        before = None
+        before: list[int] | None = None
         while (sizes := sorted(self.sizes(target))) != before:
             before = sizes
             time.sleep(QUIET_SECONDS)
