@@ -8,6 +8,15 @@ mod dead_letters;
 mod guards;
 mod health;
 mod http;
+#[cfg(all(
+    feature = "azure",
+    feature = "gcs",
+    feature = "http",
+    feature = "iceberg",
+    feature = "mysql",
+    feature = "postgres"
+))]
+mod key_reference;
 #[cfg(all(feature = "iceberg", feature = "mysql", feature = "postgres", feature = "sql"))]
 mod mirror_urls;
 mod movable_tasks;

@@ -13,7 +13,6 @@ mod logrotate;
 mod logs;
 mod model;
 mod moved_output;
-mod readme;
 mod rotation;
 mod sink;
 mod source;

@@ -1,7 +1,6 @@
 //! The connectors against real HTTP servers on loopback, which each test starts for itself.
 
 mod findings;
-mod readme;
 mod server;
 mod sink;
 mod source;

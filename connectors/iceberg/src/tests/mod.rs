@@ -11,5 +11,4 @@ mod history;
 mod isolation;
 mod mirror;
 mod model;
-mod readme;
 mod schemas;

@@ -5,7 +5,6 @@ mod footprint;
 mod gaps;
 mod mirror;
 mod preset;
-mod readme;
 mod redaction;
 mod run;
 mod server;

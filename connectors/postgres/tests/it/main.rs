@@ -28,7 +28,6 @@ mod publications;
 mod published_part;
 mod query;
 mod ranges;
-mod readme;
 mod redaction;
 mod reselect;
 mod restart;

@@ -7,7 +7,6 @@ mod known_target;
 mod odd_stores;
 mod order;
 mod proxy;
-mod readme;
 mod sink;
 mod source;
 mod store;

@@ -5,7 +5,7 @@ levada_connector_api::declare_kinds! {
     includes = [];
 
     /// The server of a source with `preset=changes` no longer continues at its position, as after a lost slot or a purged
-    /// binlog, so the source [waits](change-files.md#survive-a-failover-or-a-lost-slot). The worker resumes it
+    /// binlog, so the source [waits](cdc.md#recover-from-missing-changes). The worker resumes it
     /// if every consumer allows repairs, unless the server is older or has diverged. Otherwise run `levada resync --all`.
     pub(crate) AWAITING_RESUMPTION = "awaiting_resumption", None, WithCondition;
 
