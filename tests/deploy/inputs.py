@@ -10,7 +10,7 @@ import levada
 import releases
 from guest import CACHE, SHARE, cached, recreate
 
-LAST_RELEASE = "abbb2864"
+LAST_RELEASE = "8539438d"
 # The parts of a checkout that the guides use.
 CHECKOUT = [".dockerignore", "Dockerfile", "LICENSE", "deploy", "docker-compose.yml", "examples", "java-host", "scripts"]
 

@@ -138,25 +138,26 @@ def test_a_volume_of_the_last_release_keeps_its_connectors_and_its_slot(guest, l
 
     # Mounting the earlier binary saves the minutes of a second build.
     project.check_out(last)
-    project.run("docker tag $(docker images --quiet levada | head -1) levada:0.2.0")
+    (image,) = re.findall(r"image: (levada:\S+)", (last.source / "docker-compose.yml").read_text())
+    project.run(f"docker tag $(docker images --quiet levada | head -1) {image}")
     override = {"services": {"levada": {"volumes": ["../last-levada:/usr/local/bin/levada:ro"]}}}
     project.run(f"cp {last.shared}/levada ../last-levada; echo '{json.dumps(override)}' >docker-compose.override.yml")
     project.run("docker compose up --wait")
-    project.check_files_and_copy()
+    project.check_files()
     before = state()
-    assert sorted(before[0]) == ["copy", "lake", "shop"]
+    assert sorted(before[0]) == ["lake", "shop"]
 
     # After `git pull`, a reboot or a restart starts the earlier container, which mounts the files of the new checkout.
     project.check_out(current)
     project.run("docker compose restart levada")
     project.sql("INSERT INTO orders (item, quantity) VALUES ('sugar', 5)")
-    project.check_files_and_copy()
+    project.check_files()
     assert state() == before
 
     project.run(printed(GUIDE, "git pull").replace("git pull\n", ""))
-    assert "earlier release" in project.run("docker compose logs levada")
+    assert "earlier release" not in project.run("docker compose logs levada")
     project.sql("DELETE FROM orders WHERE id = 1; UPDATE orders SET quantity = 9")
-    project.check_files_and_copy()
+    project.check_files()
     assert state() == before
 
 

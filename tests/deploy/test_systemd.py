@@ -45,24 +45,24 @@ def write_files_every_second(guest):
     guest.run("levada connectors config lake --set rotate.schedule.interval.ms=1000")
 
 
-def rows_in_files(guest, directory, user):
-    """The result of the README's query, on a copy of the files that `user` has read."""
+def rows_in_files(guest):
+    """The result of the README's query, on a copy of the files that an ordinary user has read."""
     copy = SHARE / "lake"
     recreate(copy)
     copy.chmod(0o777)
-    views = guest.run(f"cp -r {directory}/lake/. /share/lake; levada pipelines sql shop --sink lake", user=user)
+    views = guest.run(f"cp -r {OUTPUT}/lake/. /share/lake; levada pipelines sql shop --sink lake")
 
     (query,) = blocks("README.md", "sql")
     with duckdb.connect() as session:
-        session.execute(views.replace(f"{directory}/lake", str(copy)))
+        session.execute(views.replace(f"{OUTPUT}/lake", str(copy)))
         rows = session.sql(query).select(COLUMNS).order("id").fetchall()
     return ["|".join(map(str, row)) for row in rows]
 
 
-def check_change(guest, change, directory=OUTPUT, user="ada"):
+def check_change(guest, change):
     rows = guest.run(f'{PSQL} "{change}"; {PSQL} "SELECT {COLUMNS} FROM orders ORDER BY id"').splitlines()
     assert rows
-    wait_until_equal(lambda: rows_in_files(guest, directory, user), rows)
+    wait_until_equal(lambda: rows_in_files(guest), rows)
     assert guest.run(f'{PSQL} "SELECT count(*) FROM pg_replication_slots"') == "1\n"
 
 
@@ -106,19 +106,19 @@ def test_a_user_runs_the_readme_on_the_service_through_a_reboot_and_a_purge(gues
 def test_an_upgrade_keeps_the_pipeline_its_directory_and_the_configuration(guest, last, current):
     install(guest, last)
     guest.run("echo '# An edit' >>/etc/levada/levada.toml", user="root")
-    # That release has no directory that an ordinary user can read.
-    run_quick_start(guest, last, 'ln -s /var/lib/levada/lake .; ls() { sudo sh -c "ls $*"; }\n')
+    guest.run(printed(GUIDE, "usermod"))
+    run_quick_start(guest, last, printed(GUIDE, "ln -s"))
     write_files_every_second(guest)
     process = service(guest, "MainPID")
 
     install(guest, current)
     assert service(guest, "MainPID") != process
     guest.run(f"cmp /proc/{service(guest, 'MainPID')}/exe {current.shared}/levada; grep 'An edit' /etc/levada/levada.toml", user="root")
-    assert service(guest, "WorkingDirectory") == "/var/lib/levada"
-    check_change(guest, "UPDATE orders SET amount = 7 WHERE id = 1", "/var/lib/levada", "root")
+    assert service(guest, "WorkingDirectory") == OUTPUT
+    check_change(guest, "UPDATE orders SET amount = 7 WHERE id = 1")
 
     reboot(guest)
-    check_change(guest, "DELETE FROM orders WHERE id = 2", "/var/lib/levada", "root")
+    check_change(guest, "DELETE FROM orders WHERE id = 2")
     wait_until_equal(lambda: [health(guest, name)["health"] for name in ("shop", "lake")], ["HEALTHY", "HEALTHY"])
 
 
