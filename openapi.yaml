@@ -3214,6 +3214,7 @@ components:
                 properties:
                   sink: {type: string}
                   table: {type: [string, "null"]}
+              restart: {type: object, required: [connector], properties: {connector: {type: string}}}
               configure:
                 type: object
                 required: [connector, set, remove]

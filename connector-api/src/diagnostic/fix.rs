@@ -37,6 +37,11 @@ pub enum Fix {
         /// The keys to remove.
         remove: Vec<String>,
     },
+    /// A connector restarts.
+    Restart {
+        /// The connector.
+        connector: String,
+    },
 }
 
 /// The tables of a [`Fix::Resync`].
@@ -62,8 +67,17 @@ impl Fix {
         Self::Repair { sink: sink.to_owned(), table: table.map(str::to_owned) }
     }
 
-    /// The `levada` command that does this.
+    /// The `levada` command that does this, in a form that the CLIs of earlier releases accept too.
     pub fn action(&self) -> Action {
+        self.render(|rows| rows.to_string())
+    }
+
+    /// The same command for this release's CLI, which takes `all` for no limit on deletes.
+    pub fn short_action(&self) -> Action {
+        self.render(|rows| if rows == u64::MAX { "all".to_owned() } else { rows.to_string() })
+    }
+
+    fn render(&self, limit: fn(u64) -> String) -> Action {
         let mut operands = Vec::new();
         let mut options = Vec::new();
 
@@ -75,7 +89,7 @@ impl Fix {
                     ResyncTables::All => options.push("--all".to_owned()),
                     ResyncTables::One(table) => operands.push(table.as_str()),
                 }
-                options.extend(max_deletes.iter().flat_map(|rows| option("--max-deletes", &rows.to_string())));
+                options.extend(max_deletes.iter().flat_map(|rows| option("--max-deletes", &limit(*rows))));
                 "resync"
             }
             Self::Repair { sink, table } => {
@@ -90,6 +104,10 @@ impl Fix {
                 options.extend(set.iter().flat_map(|(key, value)| option("--set", &format!("{key}={value}"))));
                 "connectors config"
             }
+            Self::Restart { connector } => {
+                operands.push(connector.as_str());
+                "connectors restart"
+            }
         };
 
         let options: Vec<_> = options.iter().map(String::as_str).collect();
@@ -101,6 +119,7 @@ impl Fix {
             Self::Resync { source, tables: ResyncTables::One(table), .. } => source.iter_mut().chain([table]).collect(),
             Self::Resync { source, .. } => source.iter_mut().collect(),
             Self::Repair { sink, table } => table.iter_mut().chain([sink]).collect(),
+            Self::Restart { connector } => vec![connector],
             Self::Configure { connector, set, remove } => {
                 let settings = set.iter_mut().flat_map(|(key, value)| [key, value]);
                 settings.chain(remove).chain([connector]).collect()

@@ -90,6 +90,7 @@ fn a_remedy_of_an_earlier_release_gets_its_fix() {
         ("levada verify s --repair", Fix::repair("s", None)),
         ("levada verify s --table -t --repair", Fix::repair("s", Some("-t"))),
         ("levada connectors config c --remove old --set k=a=b", configure),
+        ("levada connectors restart c", Fix::Restart { connector: "c".into() }),
     ] {
         assert_eq!(decoded(command, None), Some(expected), "{command}");
     }
@@ -105,6 +106,7 @@ fn a_command_that_does_something_else_has_no_fix() {
         "levada resync s --max-deletes",
         "levada resync s --max-deletes many",
         "levada verify s",
+        "levada connectors restart c --failed",
         "levada why resync",
         "levada connectors config c",
         "levada connectors config c --set k",

@@ -21,6 +21,9 @@ pub(super) fn fix_of(action: &Action) -> Option<Fix> {
         ["resync", source, table] => resync(source, ResyncTables::One(table.to_owned()), &options),
         ["verify", sink] => repair(sink, &options),
         ["connectors", "config", connector] => configure(connector, &options),
+        ["connectors", "restart", connector] if options.is_empty() => {
+            Some(Fix::Restart { connector: connector.to_owned() })
+        }
         _ => None,
     }
 }

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 fn choices(report: &Report<'_>) -> Vec<Vec<Step>> {
     let all = report.diagnostic.remedies.chunk_by(|_, next| next.is_next_step);
     let correcting = all.filter(|remedies| remedies[0].action != dismissing(report));
-    correcting.map(|remedies| remedies.iter().map(|remedy| of_remedy(report, remedy)).collect()).collect()
+    correcting.map(|remedies| remedies.iter().map(of_remedy).collect()).collect()
 }
 
 /// The gentlest action that works.
@@ -100,7 +100,7 @@ fn for_many_tables(group: &Group<'_>) -> Option<Vec<Step>> {
             Fix::Repair { sink, .. } => format!("To correct the rows that differ in sink {sink}, run"),
             _ => "If the copies of all reported tables should get the source's current rows, run".to_owned(),
         };
-        Some(of_remedy(group.lead, &Remedy::fix(instruction, fix)))
+        Some(of_remedy(&Remedy::fix(instruction, fix)))
     };
     group.lead.diagnostic.remedies.chunk_by(|_, next| next.is_next_step).next()?.iter().map(widened).collect()
 }
@@ -110,7 +110,7 @@ fn repair_with_limit(group: &Group<'_>) -> Option<Vec<Step>> {
     let waiting = group.symptoms.iter().find(|report| report.diagnostic.kind == NEEDS_RESYNC)?;
     let remedy =
         waiting.diagnostic.remedies.iter().find(|remedy| !matches!(remedy.fix, Some(Fix::Configure { .. })))?;
-    Some(vec![of_remedy(waiting, remedy)])
+    Some(vec![of_remedy(remedy)])
 }
 
 fn without_remedy(report: &Report<'_>) -> Vec<Step> {
@@ -166,7 +166,7 @@ fn after_halt(report: &Report<'_>) -> Vec<Step> {
 /// The steps for an error that the check of a halted connector has found.
 fn for_error(report: &Report<'_>, error: &Finding) -> Vec<Step> {
     if let Some(remedies) = error.remedies.chunk_by(|_, next| next.is_next_step).next() {
-        return remedies.iter().map(|remedy| of_remedy(report, remedy)).collect();
+        return remedies.iter().map(of_remedy).collect();
     }
 
     let key = error.key.as_deref().unwrap_or("KEY");

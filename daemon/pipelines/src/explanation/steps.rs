@@ -2,7 +2,7 @@
 
 use super::{report::Report, wording::capitalized};
 use crate::v1::{Operation, Step};
-use levada_connector_api::{Action, Fix, Remedy, ResyncTables};
+use levada_connector_api::{Action, Fix, Remedy};
 
 /// A step for which there is no command.
 pub(super) fn advice(sentences: impl Into<String>) -> Step {
@@ -37,31 +37,17 @@ pub(super) fn dismissing(report: &Report<'_>) -> Action {
 }
 
 /// The step for one of a report's remedies.
-pub(super) fn of_remedy(report: &Report<'_>, remedy: &Remedy) -> Step {
-    let instruction = capitalized(&remedy.instruction);
-    if remedy.action == Action::levada("connectors restart", &[report.connector.name], &[]) {
-        return restart(&instruction, report, &[]);
-    }
-
-    let mut step = advice(instruction);
+pub(super) fn of_remedy(remedy: &Remedy) -> Step {
+    let mut step = advice(capitalized(&remedy.instruction));
     step.caution = remedy.caution.as_ref().map(|caution| format!("{caution}."));
-    step.operation = remedy.fix.clone().map(Operation::Fix);
-    match &remedy.action {
-        Action::Sql(sql) => step.sql = Some(sql.clone()),
-        action => step.command = Some(unlimited_resync(remedy).as_ref().unwrap_or(action).to_string()),
+    step.operation = remedy.fix.clone().map(|fix| match fix {
+        Fix::Restart { connector } => Operation::Restart(connector),
+        fix => Operation::Fix(fix),
+    });
+
+    match remedy.fix.as_ref().map_or_else(|| remedy.action.clone(), Fix::short_action) {
+        Action::Sql(sql) => step.sql = Some(sql),
+        action => step.command = Some(action.to_string()),
     }
     step
-}
-
-/// A report spells out the largest number instead of `all`, because the CLIs of earlier releases print it too.
-fn unlimited_resync(remedy: &Remedy) -> Option<Action> {
-    let Some(Fix::Resync { source: Some(source), tables, max_deletes: Some(u64::MAX) }) = &remedy.fix else {
-        return None;
-    };
-
-    Some(match tables {
-        ResyncTables::One(table) => Action::levada("resync", &[source, table], &["--max-deletes", "all"]),
-        ResyncTables::Reported => Action::levada("resync", &[source], &["--max-deletes", "all"]),
-        ResyncTables::All => Action::levada("resync", &[source], &["--all", "--max-deletes", "all"]),
-    })
 }
