@@ -4,6 +4,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin:$(CURDIR)/target/test-tools/rust/bin
 PYTEST = target/test-venv/bin/pytest
 PART = scripts/part.sh
 BESIDE = scripts/beside.sh
+FIXTURES = scripts/with-fixtures.sh
 RELEASE = cargo build --release --locked -p levada
 FOREIGN_BUILD = scripts/cargo-dev.sh build -p levada -p levada-connector-api $(PLUGINS:%=-p levada-connector-%-plugin) -p levada-streams --bins --examples
 DENY = cargo deny --locked check --hide-inclusion-graph bans licenses sources
@@ -74,6 +75,9 @@ test test-full: export PROPTEST_RNG_SEED ?= 1
 # A first build keeps no incremental state, which would double its size.
 test: export LEVADA_INCREMENTAL ?= $(if $(wildcard target/debug/levada),1,0)
 
+# Each worker would otherwise import all test files to select six tests.
+QUICK_FILES = $$(grep -rlF --include 'test_*.py' mark.quick tests/foreign)
+
 # The two commands share one build, and each selects the tests that the other does not.
 test: ## clippy, the Rust tests that need no server, three simulation seeds and six end-to-end tests
 	@$(PART) --begin
@@ -81,7 +85,7 @@ test: ## clippy, the Rust tests that need no server, three simulation seeds and 
 	@$(PART) "clippy and build, beside the installation of the test tools" \
 		$(BESIDE) "$(INSTALL_$(TOOLS))" scripts/rust-tests.sh workspace --no-run
 	@$(PART) "Rust tests without servers" scripts/rust-tests.sh workspace -E "$$(scripts/quick-tests.sh)"
-	@$(PART) "end-to-end tests" $(PYTEST) tests/foreign -m "quick and not slow and not long" $(WORKERS)
+	@$(PART) "end-to-end tests" $(PYTEST) $(QUICK_FILES) -m "quick and not slow and not long" $(WORKERS)
 	@$(PART) --end
 
 test-full: ## the rest of CI: linters, the other seeds, and the tests with servers, Java, Go, Node and a browser
@@ -89,11 +93,11 @@ test-full: ## the rest of CI: linters, the other seeds, and the tests with serve
 	@$(PART) "test tools" bash -c "$(INSTALL_full)"
 	@$(PART) formatting cargo fmt --all --check
 	@$(PART) "clippy and build" scripts/rust-tests.sh workspace --no-run
-	@$(PART) "Rust tests with servers, and the other seeds" scripts/rust-tests.sh workspace -E "not ($$(scripts/quick-tests.sh))"
+	@$(PART) "Rust tests with servers, and the other seeds" $(FIXTURES) scripts/rust-tests.sh workspace -E "not ($$(scripts/quick-tests.sh))"
 	@$(PART) "portable system calls" scripts/rust-tests.sh levada-env --lib --features levada-env/portable -E "not test(/^sim::/)"
 	@$(PART) "foreign clients, beside the other linters and the documentation tests" \
 		$(BESIDE) "nice sh -c 'scripts/lint-scripts.sh && $(DENY) && scripts/doc-tests.sh'" \
-		$(PYTEST) tests/foreign -m "not quick and not slow and not long" --durations 10 $(WORKERS)
+		$(FIXTURES) $(PYTEST) tests/foreign -m "not quick and not slow and not long" --durations 10 $(WORKERS)
 	@$(PART) --end
 
 # The ignored Rust tests, by the command that runs them.

@@ -7,7 +7,6 @@ import json
 import socket
 import ssl
 import subprocess
-import sys
 import threading
 import urllib.parse
 
@@ -19,6 +18,7 @@ import botocore.credentials
 import botocore.exceptions
 
 import levada
+import moto_forks
 from iceberg_readers import JAVA, S3_KEY, S3_REGION, S3_SECRET, Warehouse, classpath
 
 BUCKET = "lake"
@@ -55,8 +55,7 @@ def s3_client(url):
     return boto3.client("s3", endpoint_url=url, region_name=S3_REGION, aws_access_key_id=S3_KEY, aws_secret_access_key=S3_SECRET, config=config)
 
 
-def _create_bucket(port, log_path):
-    _wait_for_port(port, log_path)
+def _create_bucket(port):
     url = f"http://127.0.0.1:{port}"
     client = s3_client(url)
 
@@ -71,11 +70,10 @@ def _create_bucket(port, log_path):
 
 
 @contextlib.contextmanager
-def moto(directory):
-    """Yields the address of moto, which serves S3 and Glue."""
-    port = levada.free_port()
-    with _process([sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", port], directory / "moto.log"):
-        yield _create_bucket(port, directory / "moto.log")
+def moto(_directory):
+    """Yields the address of moto, which serves S3 and Glue. Unlike the other stores, it needs no files."""
+    with moto_forks.server() as port:
+        yield _create_bucket(port)
 
 
 @contextlib.contextmanager
@@ -100,7 +98,8 @@ def seaweedfs(directory):
                f"-filer.localSocket={directory}/f.sock", f"-s3.localSocket={directory}/s.sock", f"-s3.config={directory}/identities.json",
                *(f"-{name}={port}" for name, port in ports.items())]
     with _process(command, directory / "log"):
-        yield _create_bucket(ports["s3.port"], directory / "log")
+        _wait_for_port(ports["s3.port"], directory / "log")
+        yield _create_bucket(ports["s3.port"])
 
 
 @contextlib.contextmanager

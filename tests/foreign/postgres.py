@@ -20,6 +20,8 @@ BIN = (sorted(glob.glob("/usr/lib/postgresql/*/bin"), key=lambda path: int(path.
 UNFRIENDLY = {"timezone": "Asia/Kathmandu", "statement_timeout": "1s", "idle_in_transaction_session_timeout": "1s"}
 # The start-up parameters of a test's own sessions.
 SESSION = {"TimeZone": "UTC", "statement_timeout": "0", "idle_in_transaction_session_timeout": "0"}
+# scripts/with-fixtures.sh names a directory in memory.
+HOMES = os.environ.get("LEVADA_TEST_DATABASES")
 
 
 def _as_postgres():
@@ -42,7 +44,7 @@ def _initdb(programs, data):
 @functools.cache
 def _template():
     """A new data directory, which is removed when this process ends."""
-    template = tempfile.TemporaryDirectory(prefix="levada-pg-template-")
+    template = tempfile.TemporaryDirectory(prefix="levada-pg-template-", dir=HOMES)
     if os.geteuid() == 0:
         shutil.chown(template.name, "postgres")
     _initdb(BIN, template.name)
@@ -138,7 +140,7 @@ __all__ = ["BIN", "Server"]
 @contextlib.contextmanager
 def temporary_server(**settings):
     """An unfriendly server in a new directory that the user postgres can reach. Both end with the block."""
-    with tempfile.TemporaryDirectory(prefix="levada-pg-") as home:
+    with tempfile.TemporaryDirectory(prefix="levada-pg-", dir=HOMES) as home:
         # Tests kill processes, never the machine, so no data needs to reach the disk.
         server = Server(home, **UNFRIENDLY | {"fsync": "off"} | settings)
         try:

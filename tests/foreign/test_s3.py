@@ -8,9 +8,7 @@ import http.server
 import io
 import json
 import random
-import socket
 import subprocess
-import sys
 import threading
 import time
 
@@ -26,6 +24,7 @@ import requests
 import admin
 import connect
 import levada
+import moto_forks
 
 SINK = "io.confluent.connect.s3.S3SinkConnector"
 FORMATS = "io.confluent.connect.s3.format"
@@ -35,27 +34,11 @@ RECORDS = 60_000
 
 
 @pytest.fixture(scope="module")
-def store(tmp_path_factory):
+def store():
     """A client of a server of this module's own; both know nothing but the loopback and the keys given here."""
-    port = levada.free_port()
-    log = open(tmp_path_factory.mktemp("moto") / "log", "wb")
-    server = subprocess.Popen([sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)],
-                              stdout=log, stderr=log, preexec_fn=levada.die_with_parent)
-    client = boto3.client("s3", endpoint_url=f"http://127.0.0.1:{port}", region_name="us-west-2",
-                          aws_access_key_id="key", aws_secret_access_key="secret")
-
-    def answers():
-        try:
-            # The client would back off for seconds after a failed connection.
-            socket.create_connection(("127.0.0.1", port)).close()
-            return client.list_buckets()
-        except Exception:  # not up yet
-            return None
-
-    levada.wait_for(answers, 60, "moto answers")
-    yield client
-    server.kill()
-    server.wait(10)
+    with moto_forks.server() as port:
+        yield boto3.client("s3", endpoint_url=f"http://127.0.0.1:{port}", region_name="us-west-2",
+                           aws_access_key_id="key", aws_secret_access_key="secret")
 
 
 @pytest.fixture

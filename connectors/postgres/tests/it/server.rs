@@ -77,7 +77,9 @@ fn command(programs: &Path, program: &str) -> Command {
 }
 
 fn home() -> TempDir {
-    let home = tempfile::tempdir().unwrap();
+    // `scripts/with-fixtures.sh` names a directory in memory.
+    let parent = std::env::var_os("LEVADA_TEST_DATABASES").map_or_else(std::env::temp_dir, PathBuf::from);
+    let home = tempfile::tempdir_in(parent).unwrap();
     if let Some((uid, gid)) = other_user() {
         chown(home.path(), Some(uid), Some(gid)).unwrap();
     }

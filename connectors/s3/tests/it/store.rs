@@ -1,4 +1,4 @@
-//! A server for all tests of a run, and a bucket for each test.
+//! A server for all tests of a process, and a bucket for each test.
 
 use levada_connector_api::{Config, SinkConnector, SinkRecord, Value, testkit};
 use levada_connector_s3::sinks;
@@ -14,17 +14,8 @@ use std::{
     },
 };
 
-/// Runs moto until its standard input is closed, which happens whenever this process exits, even by a crash.
-/// It binds a free port itself and prints it, because two tests that chose one beforehand could get the same.
-const SERVER: &str = "
-import os, sys
-from moto.server import ThreadedMotoServer
-server = ThreadedMotoServer('127.0.0.1', 0, verbose=False)
-server.start()
-print(server.get_host_and_port()[1], flush=True)
-sys.stdin.read()
-os._exit(0)
-";
+/// Names the port of a running `tests/foreign/moto_forks.py`. Without it, this process starts its own.
+const FORKS_PORT: &str = "LEVADA_TEST_MOTO_FORKS";
 
 /// Names the loopback port of a running server, which is then used instead of moto. It must accept unsigned requests, and those
 /// signed with `key` and `secret`.
@@ -34,29 +25,42 @@ const EXTERNAL_PORT: &str = "LEVADA_TEST_S3_PORT";
 const UNCHECKED: &str = "Authorization: AWS4-HMAC-SHA256 \
     Credential=key/20200101/us-east-1/s3/aws4_request,SignedHeaders=host,Signature=0\r\n";
 
+/// Moto ends with the lease, and its parent with its standard input. Both close when this process exits, even by a crash.
 struct Server {
     port: u16,
-    _process: Child,
+    _lease: TcpStream,
+    _parent: Option<Child>,
 }
 
 fn server() -> &'static Server {
-    static SERVER_PROCESS: OnceLock<Server> = OnceLock::new();
-    SERVER_PROCESS.get_or_init(|| {
-        let python = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/test-venv/bin/python");
-        assert!(python.exists(), "these tests need moto: run scripts/setup-test-tools.sh test");
+    static SERVER: OnceLock<Server> = OnceLock::new();
+    SERVER.get_or_init(|| {
+        let mut parent = env::var_os(FORKS_PORT).is_none().then(start_parent);
+        let forks_port = parent.as_mut().map_or_else(
+            || env::var(FORKS_PORT).unwrap().parse::<u16>().unwrap(),
+            |process| read_port(process.stdout.as_mut().unwrap()),
+        );
 
-        let mut process = Command::new(python)
-            .args(["-c", SERVER])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-
-        let mut line = String::new();
-        BufReader::new(process.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-        Server { port: line.trim().parse().expect("moto has not started"), _process: process }
+        let lease = TcpStream::connect(("127.0.0.1", forks_port)).unwrap();
+        Server { port: read_port(&lease), _lease: lease, _parent: parent }
     })
+}
+
+fn start_parent() -> Child {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    Command::new(root.join("target/test-venv/bin/python"))
+        .arg(root.join("tests/foreign/moto_forks.py"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("these tests need moto: run scripts/setup-test-tools.sh test")
+}
+
+fn read_port(input: impl Read) -> u16 {
+    let mut line = String::new();
+    BufReader::new(input).read_line(&mut line).unwrap();
+    line.trim().parse().expect("moto has not started")
 }
 
 /// Reads a response up to its `Content-Length`, or else to the end of the connection. SeaweedFS sometimes keeps a connection
