@@ -1,12 +1,10 @@
 """Real Java connectors from Maven Central in the Java host, against real servers."""
 import contextlib
-import json
 import os
 import signal
 import subprocess
 import threading
 
-import confluent_kafka
 import pytest
 
 import admin
@@ -277,39 +275,14 @@ def test_the_guide_streams_changes_from_mysql(checkout, tmp_path):
     assert '"after":{"id":1,"item":"tea"}' in output, output
 
 
-def test_the_guide_migrates_topics_and_group_offsets_from_apache_kafka(apache_kafka, node_with):
-    admin.create_topic(apache_kafka.bootstrap, "orders", 1, retention_ms="123456789")
-    producer = confluent_kafka.Producer({"bootstrap.servers": apache_kafka.bootstrap})
-    for number in range(1000):
-        producer.produce("orders", f"order {number}", str(number), headers={"origin": "shop"})
-    assert producer.flush(120) == 0
-
-    def billing(servers):
-        return contextlib.closing(confluent_kafka.Consumer({"bootstrap.servers": servers, "group.id": "billing"}))
-
-    def commits():
-        # A new broker rejects commits until it has loaded its offsets topic.
-        with billing(apache_kafka.bootstrap) as consumer, contextlib.suppress(confluent_kafka.KafkaException):
-            return consumer.commit(offsets=[confluent_kafka.TopicPartition("orders", 0, 1000)], asynchronous=False)
-        return None
-
-    levada.wait_for(commits, SETTLE, "Kafka stores the group's offset")
-
+def test_mirror_maker_writes_heartbeats(node_with):
+    """test_leave_kafka.py runs its other two connectors."""
     node = node_with("mirror")
-    for block in test_docs.blocks("docs/guides/migrate-from-kafka.md", "json"):
-        definition = json.loads(block.replace("kafka:9092", apache_kafka.bootstrap).replace("levada:9092", node.bootstrap))
-        create(node, definition["name"], definition["config"])
-    levada.wait_for(lambda: "orders" in admin.client(node.bootstrap).list_topics(timeout=60).topics, SETTLE, lambda: statuses(node))
-    copied = levada.wait_for(lambda: java_host.committed_records(node, "orders")[999:], SETTLE, lambda: statuses(node))
-    # Transaction markers shift the offsets of the copy.
-    end = copied[0].offset() + 1
-    with billing(node.bootstrap) as consumer:
-        levada.wait_for(lambda: consumer.committed([confluent_kafka.TopicPartition("orders", 0)], 60)[0].offset == end, SETTLE, lambda: statuses(node))
+    raw = "org.apache.kafka.connect.converters.ByteArrayConverter"
+    create(node, "heartbeats", {
+        "connector.class": "org.apache.kafka.connect.mirror.MirrorHeartbeatConnector", "key.converter": raw, "value.converter": raw,
+        "source.cluster.alias": "kafka", "target.cluster.alias": "levada", "target.cluster.bootstrap.servers": node.bootstrap,
+        "heartbeats.topic.replication.factor": "1"})
 
-    def content(cluster):
-        return [(record.key(), record.value(), record.headers(), record.timestamp()) for record in java_host.committed_records(cluster, "orders")]
-
-    assert content(node) == content(apache_kafka) and len(content(node)) == 1000
-    assert "123456789" in connect.Connect(node.rest_url).get("/v1/topics/orders").text
     levada.wait_for(lambda: "heartbeats" in admin.client(node.bootstrap).list_topics(timeout=60).topics, SETTLE, lambda: statuses(node))
     assert levada.wait_for(lambda: java_host.committed_records(node, "heartbeats"), SETTLE, lambda: statuses(node))
