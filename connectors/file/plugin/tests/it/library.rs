@@ -99,3 +99,14 @@ source!(FileStreamSource, "FileStreamSourceConnector");
 source!(FileSource, "FileSource");
 sink!(FileStreamSink, "FileStreamSinkConnector");
 sink!(FileSink, "FileSink");
+
+/// The library has its own allocator, and the system gives the id of a thread that has ended to the next one.
+#[test]
+fn the_library_outlives_the_thread_that_loaded_it() {
+    std::thread::spawn(|| LazyLock::force(&LIBRARY)).join().unwrap();
+
+    for _ in 0..8 {
+        let info = std::thread::spawn(|| FileSink::default().info()).join().unwrap();
+        assert!(info.class.ends_with("FileSink"));
+    }
+}
