@@ -53,7 +53,7 @@ pub(super) struct ResyncArgs {
     pub access: Access,
 }
 
-fn delete_limit(text: &str) -> Result<u64, std::num::ParseIntError> {
+pub(super) fn delete_limit(text: &str) -> Result<u64, std::num::ParseIntError> {
     if text == "all" { Ok(u64::MAX) } else { text.parse() }
 }
 

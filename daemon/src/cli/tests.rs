@@ -193,3 +193,10 @@ fn the_command_of_each_fix_parses_as_that_fix() {
         }
     }
 }
+
+#[test]
+fn a_repair_takes_all_as_its_limit_of_deletes() {
+    let cli = Cli::try_parse_from(["levada", "verify", "copy", "--repair", "--max-deletes", "all"]).unwrap();
+
+    assert!(matches!(cli.command, args::Command::Verify(verify) if verify.max_deletes == Some(u64::MAX)));
+}

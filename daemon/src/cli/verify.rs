@@ -47,8 +47,8 @@ pub(super) struct VerifyArgs {
     /// Send the differing rows through the pipeline again, and delete extra rows
     #[arg(long)]
     pub repair: bool,
-    /// Most rows that a repair may delete from a table [default: 1 % of its rows]
-    #[arg(long, value_name = "ROWS", requires = "repair")]
+    /// Most rows that a repair may delete from a table, or `all` [default: 1 % of its rows]
+    #[arg(long, value_name = "ROWS", requires = "repair", value_parser = super::resync::delete_limit)]
     pub max_deletes: Option<u64>,
     /// Repair without asking
     #[arg(long, short, requires = "repair")]
