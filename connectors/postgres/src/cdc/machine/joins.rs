@@ -17,11 +17,14 @@ use crate::{
     signal::TableRequest,
 };
 use levada_table_sync::source::scheduler::{Failure, Purpose};
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// The interval between checks for new members, and between requests for the server's position.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const POSITION_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a requested table may take to become a member. The monitor publishes a new table in one check and lists it
+/// in the next, and its checks are up to 10 s apart.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The state that lasts as long as one stream.
 #[derive(Debug, Default)]
@@ -34,6 +37,8 @@ pub(super) struct Joins {
     current: Option<Member>,
     /// The position for which it waits.
     until: Option<u64>,
+    /// The deadlines of the requested tables that are not members yet.
+    join_deadlines: BTreeMap<String, Duration>,
 }
 
 impl Joins {
@@ -65,11 +70,7 @@ impl Joins {
         present: &[Member],
         now: Now,
     ) -> Option<Command> {
-        let absent = capture.ledger.members.take_absent(present);
-        if !absent.is_empty() {
-            for name in absent {
-                capture.ledger.note_unread(name);
-            }
+        if self.expire_requests(capture, present, now) {
             return Some(Command::Checkpoint);
         }
         if capture.load_limits.is_some() {
@@ -83,6 +84,25 @@ impl Joins {
         let next = unread.into_iter().min_by_key(retry_at).filter(|member| retry_at(member) <= now.elapsed);
         self.current = next.cloned();
         next.map(|member| Command::Query(Query::AwaitWriters(member.oid)))
+    }
+
+    /// Withdraws the requests for tables that have not become members in time. Returns whether there were any.
+    fn expire_requests(&mut self, capture: &mut Capture, present: &[Member], now: Now) -> bool {
+        let deadlines = std::mem::take(&mut self.join_deadlines);
+        let mut has_expired = false;
+
+        for name in capture.ledger.members.absent(present) {
+            let deadline = deadlines.get(&name).copied().unwrap_or(now.elapsed + JOIN_TIMEOUT);
+            if now.elapsed < deadline {
+                self.join_deadlines.insert(name, deadline);
+            } else {
+                capture.output.warn(format!("table {name} is not read, because it is not in the publication"));
+                capture.ledger.members.withdraw(&name);
+                capture.ledger.note_unread(name);
+                has_expired = true;
+            }
+        }
+        has_expired
     }
 
     /// Takes the end of the WAL after the table's writers, or `None` while they are open.

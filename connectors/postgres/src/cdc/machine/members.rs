@@ -123,12 +123,22 @@ impl Members {
         }
     }
 
-    /// Withdraws the requests for tables that are not among the `present` members, and returns their names.
-    pub(super) fn take_absent(&mut self, present: &[Member]) -> BTreeSet<String> {
-        let Some(loaded) = &mut self.0 else { return BTreeSet::new() };
-        let mut absent = std::mem::take(&mut loaded.requested);
-        loaded.requested.extend(present.iter().filter_map(|member| absent.take(&member.name)));
+    /// The requested tables that are not among the `present` members.
+    pub(super) fn absent(&self, present: &[Member]) -> BTreeSet<String> {
+        let Some(loaded) = &self.0 else { return BTreeSet::new() };
+
+        let mut absent = loaded.requested.clone();
+        for member in present {
+            absent.remove(&member.name);
+        }
         absent
+    }
+
+    /// Withdraws the request for a table.
+    pub(super) fn withdraw(&mut self, name: &str) {
+        if let Some(loaded) = &mut self.0 {
+            loaded.requested.remove(name);
+        }
     }
 
     /// Forgets the members that have left, and returns those of the `present` ones that have to be read.

@@ -4,6 +4,7 @@ use super::{
     server::{A, B, Write, put},
     world::{CHANGES, ONE_BY_ONE, Step, World},
 };
+use std::time::Duration;
 
 fn world(further: &[(&str, &str)]) -> World {
     World::new(&[&CHANGES[..], further].concat())
@@ -78,6 +79,28 @@ fn a_resync_sends_nothing_until_its_table_can_be_read() {
 
     world.is_locked = false;
     assert_eq!(settle(&mut world), ["t a", "r a 1=0"]);
+}
+
+#[test]
+fn a_resync_waits_a_limited_time_for_its_table_to_be_published() {
+    for (delay_secs, unread) in [(0, 0), (30, 1)] {
+        let mut world = world(&[("signal.poll.interval.ms", "100")]);
+        world.server.fill(A, 1);
+        settle(&mut world);
+
+        world.setup.unpublished.push("public.a".to_owned());
+        world.resync("a");
+        world.settle();
+        world.now.elapsed += Duration::from_secs(delay_secs);
+        world.settle();
+
+        world.setup.unpublished.clear();
+        assert_eq!(settle(&mut world), ["t a", "r a 1=0"]);
+
+        world.commit();
+        assert_eq!(world.stored().resync.unwrap().unread.len(), unread);
+        assert_eq!(world.warned("not in the publication"), unread);
+    }
 }
 
 #[test]

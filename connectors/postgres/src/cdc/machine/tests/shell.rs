@@ -504,7 +504,9 @@ impl Shell<'_> {
                     Some(Response::Block(Bytes::copy_from_slice(&streaming.files[&xid][at as usize..][..length])));
             }
             Command::ListMembers => {
-                response = Some(Response::Members(members(&streaming.machine.capture).into()));
+                let mut present = members(&streaming.machine.capture);
+                present.retain(|member| !self.setup.unpublished.contains(&member.name));
+                response = Some(Response::Members(present.into()));
             }
             Command::FindRecordLimit(_) => {}
             Command::Spill(SpillCommand::Remove(xid)) => drop(streaming.files.remove(&xid).expect("a file")),
