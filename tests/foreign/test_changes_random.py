@@ -68,7 +68,7 @@ class Bucket:
         self.name = name
         self.keys = {"connector.class": "S3Sink", "s3.bucket.name": name, "store.url": client.meta.endpoint_url,
                      "aws.access.key.id": "key", "aws.secret.access.key": "secret"}
-        client.create_bucket(Bucket=f"{name}-current")
+        client.create_bucket(Bucket=f"{name}-current", CreateBucketConfiguration={"LocationConstraint": client.meta.region_name})
         self.warehouse = Warehouse(f"s3://{name}-current/tables", s3=client.meta.endpoint_url)
 
     def copy_to(self, directory: Path) -> None:
@@ -455,6 +455,10 @@ class Run:
         self.use(successor)
         resume_restored(successor)
         self.check(may_ask=True)
+
+        # A current table is read again at its first change after a restore. That must not count for a later step.
+        for each in TABLES:
+            self.write(each)
 
 
 def resume_restored(node: levada.Daemon) -> None:
