@@ -37,7 +37,7 @@ def forward_delayed(source: socket.socket, target: socket.socket, delay: float, 
 
 
 @contextlib.contextmanager
-def relay(port: int, responses: Forward) -> Iterator[int]:
+def relay(port: int, responses: Forward, requests: Forward = forward_windows) -> Iterator[int]:
     """Yields the relay's port. Requests pass at once, so the responses take the whole round trip."""
     def run(forward: Forward, source: socket.socket, target: socket.socket) -> None:
         with contextlib.suppress(OSError):
@@ -49,7 +49,7 @@ def relay(port: int, responses: Forward) -> Iterator[int]:
     class Handler(socketserver.BaseRequestHandler):
         def handle(self) -> None:
             with socket.create_connection(("127.0.0.1", port)) as upstream:
-                threading.Thread(target=run, args=(forward_windows, self.request, upstream), daemon=True).start()
+                threading.Thread(target=run, args=(requests, self.request, upstream), daemon=True).start()
                 run(responses, upstream, self.request)
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:

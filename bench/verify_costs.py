@@ -13,7 +13,7 @@ import lake_costs
 import pipeline
 from measure import cpu_seconds, earlier_binary, figure, fresh, levada, median
 from pipeline_targets import Shape
-from relay import forward_delayed, forward_windows, relay
+from relay import WINDOW_BYTES, forward_delayed, forward_windows, relay
 from shape_parts import Database, Node, database, node
 
 # isort: split
@@ -52,11 +52,19 @@ class Distance:
     def __init__(self) -> None:
         self.is_far = False
         self.connections: list[list[float]] = []
+        # The clients that have sent a request since their last round trip.
+        self.waiting: set[socket.socket] = set()
 
-    def forward(self, server: socket.socket, client: socket.socket) -> None:
+    def forward_requests(self, client: socket.socket, server: socket.socket) -> None:
+        while data := client.recv(WINDOW_BYTES):
+            self.waiting.add(client)
+            server.sendall(data)
+
+    def forward_responses(self, server: socket.socket, client: socket.socket) -> None:
         def count() -> None:
-            # A response that comes sooner belongs to a request that was already in flight.
-            if not round_trips or time.monotonic() - round_trips[-1] >= ROUND_TRIP:
+            # A response that comes sooner, or without a new request, belongs to one that was already in flight.
+            if client in self.waiting and (not round_trips or time.monotonic() - round_trips[-1] >= ROUND_TRIP):
+                self.waiting.remove(client)
                 round_trips.append(time.monotonic())
 
         round_trips: list[float] = []
@@ -74,7 +82,7 @@ def mirror(source: Database, own: Node, options: argparse.Namespace) -> Iterator
         for table, rows in enumerate(sizes))])
 
     distance = Distance()
-    with relay(source.server.port, distance.forward) as port:
+    with relay(source.server.port, distance.forward_responses, distance.forward_requests) as port:
         try:
             url = f"postgres://postgres@127.0.0.1:{port}"
             run(own, "mirror", f"{url}/postgres", "--to", f"{url}/copy", "--name", "bench")
