@@ -45,7 +45,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// A table with a larger sample is left to a scan, so that many samples fit into memory.
 const SAMPLE_BYTES: usize = 256 << 10;
 
-/// Opens a session for each call, because minutes may pass between two calls. Only consecutive scans share one.
+/// Opens a session for each call, because minutes may pass between two calls. Only samples and consecutive scans share one.
 pub(crate) struct Verifier {
     config: SourceConfig,
     capture: Capture,
@@ -374,7 +374,11 @@ impl SourceCheck for Verifier {
         let statements: Vec<_> =
             tables.iter().map(|(info, table)| paged_read(planner, info, table, 1).sample()).collect();
 
-        let sql = self.runtime.block_on(Box::pin(reuse(&mut self.session, &self.config)))?;
+        // The target may take seconds between two calls. If the session was closed meanwhile, scans replace these samples.
+        let sql = match self.session.take() {
+            Some(sql) => sql,
+            None => self.runtime.block_on(Box::pin(open(&self.config)))?.sql,
+        };
         let samples = self.runtime.block_on(Box::pin(read_samples(&sql, &statements)))?;
         self.session.keep(sql);
 
