@@ -40,7 +40,7 @@ pub enum LogError {
         /// The sequence number received.
         got: i32,
     },
-    /// A producer's first batch for a new leader does not follow its last one (NOT_LEADER_OR_FOLLOWER, so that it retries in order).
+    /// One of a producer's first batches for a new leader leaves a gap (NOT_LEADER_OR_FOLLOWER, so that it retries in order).
     #[error("producer {producer_id} sent sequence {got} to a new leader that lacks the batch before it; retry")]
     GapAfterTakeover {
         /// The producer.

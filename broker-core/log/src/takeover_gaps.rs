@@ -3,13 +3,15 @@
 //! Clients can send a batch to the new leader before they have queued the retry of one that the previous leader rejected. The usual
 //! responses then lose or duplicate records, as described in [`super::rejected_batches`]. After a retriable error, clients send both
 //! in order. If the same batch comes again with its gap, the gap is real.
+//!
+//! Clients queue their retries one by one, so the gap can also follow batches that the new leader has already appended.
 
 use std::collections::BTreeMap;
 
 use levada_kafka_wire::records::{BatchHeader, NO_PRODUCER_ID};
 
 use crate::error::LogError;
-use crate::producer_state::ProducerStates;
+use crate::producer_state::{BATCHES_KEPT, ProducerEntry, ProducerStates};
 use crate::validate::AppendOrigin;
 
 /// The maximum number of producers tracked (invariant 9).
@@ -29,8 +31,7 @@ impl TakeoverGaps {
     ) -> Result<(), LogError> {
         let (producer_id, got) = (header.producer_id, header.base_sequence);
         let entry = producers.entries.get(&producer_id);
-        let last = entry.and_then(|entry| entry.batches.back());
-        if producer_id == NO_PRODUCER_ID || last.is_some_and(|batch| batch.last_offset >= epoch_start) {
+        if producer_id == NO_PRODUCER_ID || entry.is_some_and(|entry| is_past_takeover(entry, epoch_start)) {
             return Ok(());
         }
         let has_gap = match entry {
@@ -49,4 +50,9 @@ impl TakeoverGaps {
         self.0.insert(producer_id, batch);
         Err(LogError::GapAfterTakeover { producer_id, got })
     }
+}
+
+/// Whether this leader has appended as many of the producer's batches as can have been in flight to the previous one.
+fn is_past_takeover(entry: &ProducerEntry, epoch_start: i64) -> bool {
+    entry.batches.len() >= BATCHES_KEPT && entry.batches.front().is_some_and(|oldest| oldest.last_offset >= epoch_start)
 }

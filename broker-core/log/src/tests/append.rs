@@ -132,16 +132,16 @@ async fn a_batch_does_not_overtake_one_with_a_stale_leader_epoch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_leader_asks_once_for_a_retry_of_a_first_batch_with_a_gap() {
+async fn a_new_leader_asks_once_for_a_retry_of_an_early_batch_with_a_gap() {
     let (_sim, _manager, log) = sim(16, LogConfig::default()).await;
-    for producer in [1, 2] {
+    for producer in [1, 2, 5] {
         append(&log, idempotent(producer, 0, 0, 1)).await.unwrap();
     }
     let config = log.config();
     let send = async |producer, sequence| {
         let rules = ValidationRules::new(&config, 0, AppendOrigin::Client);
         let batches = validate_batches(idempotent(producer, 0, sequence, 1), &rules).unwrap();
-        let request = AppendRequest::leader(batches, 1).after_takeover(Some(2));
+        let request = AppendRequest::leader(batches, 1).after_takeover(Some(3));
         match log.append(request, log.reserve(1).await.unwrap()).await {
             Ok(_) => "appended",
             Err(LogError::GapAfterTakeover { .. }) => "retry",
@@ -149,13 +149,20 @@ async fn a_new_leader_asks_once_for_a_retry_of_a_first_batch_with_a_gap() {
             Err(error) => panic!("{error}"),
         }
     };
-    let histories: [(i64, &[(i32, &str)]); 4] = [
-        // The retry closes the gap. A later gap is not due to the takeover.
-        (1, &[(2, "retry"), (3, "retry"), (1, "appended"), (2, "appended"), (9, "out of order")]),
+    let histories: [(i64, &[(i32, &str)]); 8] = [
+        // The retry closes the gap.
+        (1, &[(2, "retry"), (3, "retry"), (1, "appended"), (2, "appended")]),
+        // After five batches, a gap is not due to the takeover.
+        (1, &[(3, "appended"), (4, "appended"), (6, "retry"), (5, "appended"), (9, "out of order")]),
         (2, &[(2, "retry"), (3, "retry"), (2, "out of order")]),
         // Unknown producers: a new one, and one whose state has expired.
         (3, &[(1, "retry"), (0, "appended"), (1, "appended")]),
         (4, &[(7, "retry"), (7, "appended")]),
+        // A new batch overtakes the second of two retries, for a known producer and for a new one.
+        (5, &[(1, "appended"), (3, "retry"), (2, "appended"), (3, "appended")]),
+        (6, &[(0, "appended"), (2, "retry"), (1, "appended"), (2, "appended")]),
+        // A real gap in the same place.
+        (7, &[(0, "appended"), (2, "retry"), (2, "out of order")]),
     ];
     for (producer, history) in histories {
         for (sequence, expected) in history {
