@@ -15,7 +15,7 @@ use super::local_node::LocalNode;
 use super::status::{ClusterStatus, NodeStatus, PartitionStatus, QuorumMember, QuorumView, advice, describe, lack};
 use levada_broker_log::{LogManager, TopicPartition};
 use levada_broker_quorum::MetadataQuorum;
-use levada_broker_quorum::cluster::{TopicRules, rack_risks};
+use levada_broker_quorum::cluster::{Replication, TopicRules, pending_growth, rack_risks};
 use levada_broker_quorum::raft::MemberState;
 
 /// How long the controller may take to report the status. Short, because it may have just failed.
@@ -124,6 +124,9 @@ impl StatusReporter {
                 |node: &&mut NodeStatus| node.id != self.node.id() && !self.detector.responded_recently(node.id);
             status.nodes.iter_mut().filter(is_silent).for_each(|node| "away".clone_into(&mut node.state));
         }
+        // Partitions grow in batches. Between two batches none moves, but the loss of a node is not safe yet.
+        status.moving += pending_growth(&image, &self.node.rules, Replication::default());
+
         let mut lacking = Vec::new();
         for topic in image.topics() {
             let min_insync = self.node.rules.min_insync_replicas(&image, topic);

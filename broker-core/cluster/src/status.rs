@@ -19,7 +19,7 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// Partitions of all topics.
     pub partitions: usize,
-    /// The number of partitions that are being reassigned or are gaining replicas.
+    /// The number of partitions that are being reassigned, are gaining replicas, or are queued to gain them.
     pub moving: usize,
     /// Offline and under-replicated partitions, the worst first. The list is truncated if there are many.
     pub lacking: Vec<PartitionStatus>,

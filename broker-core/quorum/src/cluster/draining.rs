@@ -34,7 +34,7 @@ pub fn drain(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) -> V
     let mut records = Vec::new();
     for topic in image.topics() {
         for (partition, index) in topic.partitions.iter().zip(0..) {
-            if load.moving + records.len() >= at_once {
+            if load.moving >= at_once {
                 return records;
             }
             if is_moving(partition) || !partition.replicas.iter().any(&leaving) {
@@ -45,7 +45,11 @@ pub fn drain(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) -> V
             let target = load.choose(Weight::of(rules, topic, index), old, stay, old.len());
             // The last broker keeps its replicas.
             if !target.is_empty() && target.len() >= old.len().min(remaining) {
-                records.extend(reassign(image, rules, &topic.name, index, Some(&target)).ok());
+                if let Ok(moved) = reassign(image, rules, &topic.name, index, Some(&target)) {
+                    records.push(moved);
+                    load.moving += 1;
+                }
+
                 let is_unrecorded =
                     image.has_chosen_replication(topic.id) && image.factor_to_restore(topic.id).is_none();
                 if target.len() < old.len() && is_unrecorded {

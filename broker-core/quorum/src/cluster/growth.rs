@@ -4,7 +4,7 @@
 use super::TopicRules;
 use super::load::{Load, Weight, is_moving};
 use super::reassignment::reassign;
-use crate::entities::ConfigResource;
+use crate::entities::{ConfigResource, PartitionImage};
 use crate::image::{MetadataImage, TopicImage};
 use crate::record::MetadataRecord;
 
@@ -29,30 +29,48 @@ pub fn grow_replication(image: &MetadataImage, rules: &dyn TopicRules, policy: R
     let mut load = Load::of(image, rules);
     let mut records = Vec::new();
     for topic in image.topics() {
-        let wanted = if image.has_chosen_replication(topic.id) {
-            image.factor_to_restore(topic.id)
-        } else {
-            Some(policy.factor)
-        };
-        let Some(factor) = wanted.map(|wanted| wanted.min(load.brokers.len())) else { continue };
+        let Some(factor) = target_factor(image, topic, policy, load.brokers.len()) else { continue };
         for (partition, index) in topic.partitions.iter().zip(0..) {
-            if load.moving + records.len() >= policy.at_once {
+            if load.moving >= policy.at_once {
                 return records;
             }
-            let small = partition.replicas.len() < factor && !is_moving(partition) && partition.leader != -1;
-            if !small {
+            if !can_grow(partition, factor) {
                 continue;
             }
             let old = &partition.replicas;
             let target = load.choose(Weight::of(rules, topic, index), old, old.clone(), factor);
             let Ok(moved) = reassign(image, rules, &topic.name, index, Some(&target)) else { continue };
             records.push(moved);
+            load.moving += 1;
+
             if factor >= SAFE_FACTOR && index == 0 && !rules.has_chosen_min_insync(image, topic) {
                 records.push(two_in_sync(topic));
             }
         }
     }
     records
+}
+
+/// The number of partitions that wait for [`grow_replication`] to start adding their replicas.
+pub fn pending_growth(image: &MetadataImage, rules: &dyn TopicRules, policy: Replication) -> usize {
+    let brokers = Load::of(image, rules).brokers.len();
+    let mut pending = 0;
+    for topic in image.topics() {
+        let Some(factor) = target_factor(image, topic, policy, brokers) else { continue };
+        pending += topic.partitions.iter().filter(|partition| can_grow(partition, factor)).count();
+    }
+    pending
+}
+
+/// The replication factor that a topic grows to on this many brokers, or `None` if it keeps its own.
+fn target_factor(image: &MetadataImage, topic: &TopicImage, policy: Replication, brokers: usize) -> Option<usize> {
+    let wanted =
+        if image.has_chosen_replication(topic.id) { image.factor_to_restore(topic.id)? } else { policy.factor };
+    Some(wanted.min(brokers))
+}
+
+fn can_grow(partition: &PartitionImage, factor: usize) -> bool {
+    partition.replicas.len() < factor && !is_moving(partition) && partition.leader != -1
 }
 
 /// With this many replicas, one may be offline and acknowledged records are still on two disks.

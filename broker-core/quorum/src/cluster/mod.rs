@@ -26,7 +26,7 @@ pub use brokers::{
 };
 pub use draining::{UnknownBroker, drain, drain_broker};
 pub use elections::{ElectionError, elect_preferred, prefer_first_replicas};
-pub use growth::{Replication, SAFE_FACTOR, grow_replication};
+pub use growth::{Replication, SAFE_FACTOR, grow_replication, pending_growth};
 pub use isr::{InSyncReplica, IsrChange, IsrError, alter_isr, is_last_of_two, resign};
 pub use load::LARGE_PARTITION_BYTES;
 pub(crate) use load::target_of;
