@@ -1,9 +1,9 @@
 //! The leader's assignment: computes a plan from the members' claims. It is pure and stateless, so any member can lead
 //! the next round.
 //!
-//! Assignment is sticky. Tasks move only when a worker joins, so a change to one connector restarts no other. A move
-//! takes two rounds: the first revokes the task, and the second assigns it after its worker has stopped it (invariant
-//! 8).
+//! Assignment is sticky. Tasks move only when a worker joins, or reports late that it can run their connector, so a
+//! change to one connector restarts no other. A move takes two rounds: the first revokes the task, and the second
+//! assigns it after its worker has stopped it (invariant 8).
 //!
 //! A connector's tasks go only to workers that have its plugins, and among those only to workers that see its local
 //! files (invariant 20). If no member does, any worker gets them, and reports what it lacks.
@@ -49,14 +49,20 @@ pub(super) fn assign(configured: &TaskSet, failed: &TaskSet, claims: &BTreeMap<S
             }
         }
     }
-    if claims.values().any(|claim| claim.is_new) {
-        take_surplus(&mut plan, configured.len(), |name| barred.get(name).is_some_and(|members| !members.is_empty()));
+
+    let is_pinned = |connector: &str| barred.get(connector).is_some_and(|members| !members.is_empty());
+    let has_new_member = claims.values().any(|claim| claim.is_new);
+    if has_new_member {
+        take_surplus(&mut plan, configured.len(), is_pinned);
     }
     for task in free {
         let eligible = plan.workers.iter_mut().filter(|worker| may_run(worker, &task.0));
         if let Some(idlest) = eligible.min_by_key(|worker| worker.tasks.len()) {
             idlest.tasks.insert(task.clone());
         }
+    }
+    if !has_new_member && plan.moving.is_empty() {
+        revoke_misplaced(&mut plan, claims, is_pinned);
     }
     plan
 }
@@ -128,6 +134,25 @@ fn take_surplus(plan: &mut Plan, total: usize, is_pinned: impl Fn(&str) -> bool)
         let pinned = tasks.partition_point(|(connector, _)| is_pinned(connector));
         plan.moving.extend(tasks.split_off(share.clamp(pinned, tasks.len())));
         worker.tasks.extend(tasks);
+    }
+}
+
+/// Revokes a task that went to a busy worker because an idler one had not reported on its connector yet. With one task
+/// per round, every move makes the loads more even, so the rounds end.
+fn revoke_misplaced(plan: &mut Plan, claims: &BTreeMap<String, Claim>, is_pinned: impl Fn(&str) -> bool) {
+    let may_move = |connector: &str| {
+        !is_pinned(connector) && claims.values().any(|claim| claim.newly_eligible.contains(connector))
+    };
+    let lowest_load = plan.workers.iter().map(|worker| worker.tasks.len()).min().unwrap_or(0);
+
+    let overloaded = claims.values().zip(&mut plan.workers).filter(|(_, worker)| worker.tasks.len() > lowest_load + 1);
+    let candidates = overloaded.filter_map(|(claim, worker)| {
+        let task = claim.running.iter().rfind(|task| worker.tasks.contains(*task) && may_move(&task.0))?;
+        Some((worker, task))
+    });
+    if let Some((busiest, task)) = candidates.max_by_key(|(worker, _)| worker.tasks.len()) {
+        busiest.tasks.remove(task);
+        plan.moving.insert(task.clone());
     }
 }
 
@@ -228,6 +253,50 @@ mod tests {
 
         slow.set_paths(&paths);
         assert_eq!(loads(&round(&all, [quick, slow])), [1, 1]);
+    }
+
+    /// The plan without moving tasks that follows once every member has made the same `report`.
+    fn settle(held: &[TaskSet], report: impl Fn(&mut Claim)) -> Plan {
+        let all: TaskSet = held.iter().flatten().cloned().collect();
+        let reported = |mut claim: Claim| {
+            report(&mut claim);
+            claim
+        };
+
+        let mut plan = round(&all, held.iter().cloned().map(running).map(reported));
+        for _ in 0..all.len() {
+            if plan.moving.is_empty() {
+                return plan;
+            }
+            let claims: Vec<_> = claims_after(&plan).map(reported).collect();
+            plan = round(&all, claims);
+        }
+        panic!("the tasks keep moving");
+    }
+
+    #[test]
+    fn a_late_report_evens_out_the_loads() {
+        let paths = on("a", false, Claim::default()).paths;
+
+        for held in [[tasks(0..1), tasks(1..4), tasks(4..6)], [TaskSet::new(), tasks(0..6), TaskSet::new()]] {
+            assert_eq!(loads(&settle(&held, |claim| claim.set_paths(&paths))), [2, 2, 2]);
+            assert_eq!(loads(&settle(&held, |claim| claim.set_plugins(idle(Installed).plugins))), [2, 2, 2]);
+        }
+    }
+
+    #[test]
+    fn a_late_scan_moves_no_other_connector_and_no_task_away_from_its_files() {
+        let all = tasks(0..3);
+        let moving = |connector: &str, storage: &str| {
+            let busy = Claim { is_new: false, ..on("a", false, running(all.clone())) };
+            let newly_eligible = [connector.to_owned()].into();
+            let late = Claim { is_new: false, newly_eligible, ..on(storage, false, Claim::default()) };
+            round(&all, [busy, late]).moving
+        };
+
+        assert_eq!(moving("c", "a"), tasks(2..3));
+        assert!(moving("other", "a").is_empty());
+        assert!(moving("c", "b").is_empty());
     }
 
     #[test]

@@ -175,7 +175,7 @@ impl Member {
         let mut scans = self.scans.subscribe();
         let _ = time::timeout(SCAN_WAIT, scans.wait_for(|scan| scan.connectors == self.herder.view().names())).await;
         claim.set_paths(&scans.borrow().paths);
-        claim.plugins = plugin_support(&self.herder);
+        claim.set_plugins(plugin_support(&self.herder));
 
         let backoff = Backoff::new(FIRST_RETRY, LONGEST_RETRY);
         let (mut retries, mut logged) = (0, String::new());
@@ -224,7 +224,10 @@ impl Member {
         }
         claim.stopping.extend(claim.running.difference(&own).cloned());
         claim.running = own;
-        claim.is_new &= !plan.moving.is_empty();
+        if plan.moving.is_empty() {
+            claim.is_new = false;
+            claim.newly_eligible.clear();
+        }
         claim.generation = generation;
         let assignment = Arc::new(Assignment { generation, member_id, plan, lease: Some(lease.clone()) });
         let claimed = claim.clone();

@@ -39,13 +39,28 @@ pub(crate) struct Claim {
     /// Whether it has the plugins of each connector that it knows. Earlier releases omit it.
     #[serde(default)]
     pub plugins: BTreeMap<String, PluginSupport>,
+    /// The connectors whose path or installed plugins it has first reported since the last plan without moving tasks.
+    /// Their tasks may have been placed without it. Earlier releases omit it.
+    #[serde(default)]
+    pub newly_eligible: BTreeSet<String>,
 }
 
 impl Claim {
     /// Takes the latest scan for the next round.
     pub(super) fn set_paths(&mut self, paths: &BTreeMap<String, LocalPath>) {
         self.newly_scanned = paths.keys().filter(|name| !self.paths.contains_key(*name)).cloned().collect();
+        self.newly_eligible.extend(self.newly_scanned.iter().cloned());
         self.paths.clone_from(paths);
+    }
+
+    /// Takes the current plugin support for the next round.
+    pub(super) fn set_plugins(&mut self, plugins: BTreeMap<String, PluginSupport>) {
+        for (connector, support) in &plugins {
+            if *support == PluginSupport::Installed && !self.plugins.contains_key(connector) {
+                self.newly_eligible.insert(connector.clone());
+            }
+        }
+        self.plugins = plugins;
     }
 
     /// The lowest number among the tasks of a connector that it runs.
