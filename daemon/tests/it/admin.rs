@@ -1,10 +1,8 @@
 //! Tests topics, records and dead letter queues through `/v1`, on an in-process node.
 
-use crate::{
-    http::request,
-    node::{free_port, start},
-};
+use crate::{http::request, node::start};
 use levada_env::time::{self, Duration};
+use levada_test_ports::free_port;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

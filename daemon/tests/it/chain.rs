@@ -2,8 +2,9 @@
 
 use crate::{
     http::request,
-    node::{eventually, free_port, post, start, start_with},
+    node::{eventually, post, start, start_with},
 };
+use levada_test_ports::free_port;
 use serde_json::json;
 use std::{fs, path::Path};
 

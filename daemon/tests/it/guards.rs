@@ -2,9 +2,10 @@
 
 use crate::{
     http::request,
-    node::{eventually, free_port, post, start, start_with},
+    node::{eventually, post, start, start_with},
 };
 use levada_env::net::TcpStream;
+use levada_test_ports::free_port;
 use serde_json::{Value, json};
 use std::{
     fs,

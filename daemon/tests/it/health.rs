@@ -2,11 +2,12 @@
 
 use crate::{
     http::request,
-    node::{eventually, free_port, post, start_with},
+    node::{eventually, post, start_with},
 };
 use levada_client::{Admin, TcpOptions, TcpTransport};
 use levada_daemon::node::Node;
 use levada_env::{Instant, time};
+use levada_test_ports::free_port;
 use serde_json::{Value, json};
 use std::{fs, io::Write, path::PathBuf, sync::Arc, time::Duration};
 

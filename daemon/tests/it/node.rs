@@ -7,14 +7,11 @@ use levada_daemon::{
 };
 use levada_env::{Env, time};
 use levada_telemetry::LogControl;
+use levada_test_ports::free_port;
 use serde_json::{Value, json};
 use std::{fs, net::TcpListener, path::Path, time::Duration};
 
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
-
-pub(crate) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
 
 fn settings(data_dir: &Path, rest: &str, extra: &[(&str, &str)]) -> Settings {
     let flag = |key: &str, value: &str| ("test".to_owned(), key.to_owned(), value.to_owned());

@@ -2,10 +2,11 @@
 
 use crate::{
     http::request,
-    node::{eventually, free_port, post},
+    node::{eventually, post},
 };
 use levada_connect::plugin::{Scanned, ScannedClass, Scanner};
 use levada_env::RealDisk;
+use levada_test_ports::free_port;
 use serde_json::{Value, json};
 use std::{
     fs,

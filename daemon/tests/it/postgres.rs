@@ -2,9 +2,10 @@
 
 use crate::{
     http::request,
-    node::{eventually, free_port, post, start},
+    node::{eventually, post, start},
     postgres_server::Server,
 };
+use levada_test_ports::free_port;
 use serde_json::{Value, json};
 use std::fs;
 

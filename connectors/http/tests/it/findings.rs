@@ -40,7 +40,7 @@ fn validation_probes_a_sinks_server_without_a_record() {
     assert!(server.received().iter().all(|received| received.path == "/token" || received.method == "OPTIONS"));
     drop(server);
     let def = sinks::connector(sinks::AIVEN).info().config_def;
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let nobody = format!("127.0.0.1:{}", levada_test_ports::free_port());
     let (errors, advice) = self::found(&def, &sinks::config(sinks::AIVEN, &format!("http://{nobody}"), &[]));
     assert!(
         errors.is_empty() && advice[0].starts_with("http.url | ") && advice[0].contains("can't be reached"),

@@ -8,7 +8,7 @@ use levada_connector_api::{
 use levada_connector_http::WebhookSource;
 use std::{
     io::{Read as _, Write as _},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     thread::JoinHandle,
     time::{Duration, Instant},
 };
@@ -33,13 +33,7 @@ fn try_start(port: u16, more: &[(&str, &str)]) -> Result<Hook, ConnectorError> {
 }
 
 fn start(more: &[(&str, &str)]) -> Hook {
-    let attempt = || {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        try_start(port, more)
-    };
-
-    // Another test can take the port before the receiver listens on it.
-    attempt().or_else(|_| attempt()).or_else(|_| attempt()).unwrap_or_else(|error| panic!("{error}"))
+    try_start(levada_test_ports::free_port(), more).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Sends a request on a thread, which returns the status and the whole response.

@@ -98,8 +98,8 @@ fn every_sslmode_behaves_as_in_libpq() {
     let error = works(&[("database.password", "wrong")]).unwrap_err();
     assert!(error.message.contains("password") && !error.message.contains("wrong"), "{error}");
     // The first responding host of a list is used.
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    works(&[("database.hostname", &format!("{free},127.0.0.1"))]).unwrap();
+    let unused = levada_test_ports::free_port();
+    works(&[("database.hostname", &format!("127.0.0.1:{unused},127.0.0.1"))]).unwrap();
 }
 
 #[levada_server_test::needs_server]

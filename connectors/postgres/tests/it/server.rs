@@ -7,11 +7,11 @@ pub(crate) mod session;
 #[path = "template.rs"]
 mod template;
 
+use levada_test_ports::free_port;
 use programs::{client, newer_programs, programs};
 use rustix::process::{Pid, Signal, kill_process};
 use session::Session;
 use std::{
-    net::TcpListener,
     os::unix::{fs::chown, process::CommandExt},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -86,10 +86,6 @@ fn home() -> TempDir {
     home
 }
 
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 impl Server {
     /// Creates and starts a server with a database `d`.
     pub(crate) fn start() -> Self {
@@ -122,10 +118,7 @@ impl Server {
     fn in_home(home: TempDir, programs: PathBuf, settings: &[&str]) -> Self {
         let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
         let mut server = Self { home, port: free_port(), programs, settings, child: None, idle: Mutex::default() };
-        // Another test may have taken the port meanwhile.
-        while !server.try_launch() {
-            server.port = free_port();
-        }
+        server.launch();
         server
     }
 

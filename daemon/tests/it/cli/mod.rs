@@ -4,7 +4,7 @@ mod admin;
 mod gitops;
 mod users;
 
-use crate::node::free_port;
+use levada_test_ports::free_port;
 use serde_json::Value as Json;
 use std::{
     fs,

@@ -1,24 +1,20 @@
 //! The process of a server, with its port and its directory.
 
 use crate::product::Product;
+use levada_test_ports::free_port;
 use std::{
     fs,
-    net::{TcpListener, UdpSocket},
-    ops::Range,
     path::PathBuf,
     process::{Child, Command},
     time::{Duration, Instant},
 };
 use tempfile::TempDir;
 
-/// Below the ports of the Python suites, and below those that the kernel assigns to other tests' sockets.
-const PORTS: Range<u16> = 15_000..20_000;
-
 /// A server whose user root has no password. Dropping it ends the process and removes its files.
 pub struct Server {
     command: Command,
     process: Option<Child>,
-    reservation: UdpSocket,
+    port: u16,
     home: TempDir,
 }
 
@@ -31,23 +27,12 @@ pub fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
     }
 }
 
-/// Holds the UDP port with the number of a free TCP port, so that no other test takes that while its server is down.
-fn reserve_port() -> UdpSocket {
-    let reserve = |port| {
-        let address = ("127.0.0.1", port);
-        UdpSocket::bind(address).ok().filter(|_| TcpListener::bind(address).is_ok())
-    };
-    // Processes begin at different ports, because the clients of a finished server may still try to reconnect.
-    let first = std::process::id() as usize % PORTS.len();
-    PORTS.skip(first).chain(PORTS).find_map(reserve).expect("a free port")
-}
-
 impl Server {
     /// Starts an empty server. Its server id is its port, unless `options` has another.
     pub fn new<'a>(product: Product, options: impl IntoIterator<Item = &'a str>) -> Self {
         let home = TempDir::new().unwrap();
         product.create_data(&home.path().join("data"));
-        let mut server = Self { command: product.command(), process: None, reservation: reserve_port(), home };
+        let mut server = Self { command: product.command(), process: None, port: free_port(), home };
         let (port, home) = (server.port(), server.home.path().display());
         server.command.arg("--bind-address=127.0.0.1").args([
             format!("--port={port}"),
@@ -84,7 +69,7 @@ impl Server {
 
     /// Its TCP port.
     pub fn port(&self) -> u16 {
-        self.reservation.local_addr().unwrap().port()
+        self.port
     }
 
     /// Its Unix socket.
