@@ -125,7 +125,7 @@ impl TransactionCoordinator {
                 // The previous transaction is being aborted.
                 Ok(None) => {}
                 Err(TransactionError::NeedsProducerId) if fresh.is_none() => fresh = Some(self.fresh_id().await?),
-                Err(error) => return Err(error),
+                Err(error) => return Err(expected.map_or(error, |producer| self.inner.rejection(id, producer, error))),
             }
         }
     }
@@ -152,7 +152,8 @@ impl TransactionCoordinator {
             let step = transaction.add(producer, partitions, version, now_ms)?;
             if *next == NextTransaction::Aborted { Err(TransactionError::Concurrent) } else { Ok(step) }
         };
-        self.inner.change_after(id, arrived, || Err(TransactionError::UnknownProducer), add).await
+        let added = self.inner.change_after(id, arrived, || Err(TransactionError::UnknownProducer), add).await;
+        added.map_err(|error| self.inner.rejection(id, producer, error))
     }
 
     /// Checks for each partition whether it is part of the producer's open transaction.
@@ -178,7 +179,8 @@ impl TransactionCoordinator {
             }
             Ok(Step::Respond(outcomes))
         };
-        self.inner.change(id, || Err(TransactionError::UnknownProducer), verify).await
+        let verdicts = self.inner.change(id, || Err(TransactionError::UnknownProducer), verify).await;
+        verdicts.map_err(|error| self.inner.rejection(id, producer, error))
     }
 
     /// Commits or aborts the producer's transaction. Once the outcome is durable, returns the id and epoch that the
@@ -201,7 +203,7 @@ impl TransactionCoordinator {
             };
             match self.inner.change(id, || Err(TransactionError::UnknownProducer), end).await {
                 Err(TransactionError::NeedsProducerId) if fresh.is_none() => fresh = Some(self.fresh_id().await?),
-                ended => return ended,
+                ended => return ended.map_err(|error| self.inner.rejection(id, producer, error)),
             }
         }
     }

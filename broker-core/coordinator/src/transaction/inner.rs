@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::TransactionError;
-use super::machine::{NextTransaction, Step, Transaction, TransactionState};
+use super::machine::{NextTransaction, Producer, Step, Transaction, TransactionState};
 use super::markers::MarkerWriter;
 use super::options::TransactionOptions;
 use super::records::encode;
@@ -24,6 +24,9 @@ use crate::group::partition_for;
 use crate::runtime::{CoordinatorLog, Runtime, enqueue, loaded};
 use levada_broker_quorum::ProducerIdAllocator;
 use transition::TransitionWrite;
+
+/// How long a coordinator may take to notice that it was deposed. It is twice the longest lease of a broker.
+const HANDOVER_TIME: Duration = Duration::from_secs(3);
 
 /// One partition of `__transaction_state`.
 pub(super) type Shard = crate::runtime::Shard<Inner>;
@@ -60,6 +63,8 @@ pub(super) struct Entry {
     pub deadline: Option<Instant>,
     /// The deadline that the timer is set for, if any.
     pub armed: Option<Instant>,
+    /// When a request first had a later epoch than this producer, which was the current one then.
+    pub overtaken: Option<(Producer, Instant)>,
     /// The entry was removed from the map. Holders of a reference must look the id up again.
     pub is_removed: bool,
     /// Notified of each change.
@@ -77,6 +82,7 @@ impl Entry {
             is_writing: false,
             deadline: None,
             armed: None,
+            overtaken: None,
             is_removed: false,
             changes: watch::Sender::new(()),
         }
@@ -85,6 +91,19 @@ impl Entry {
     /// The state that requests see.
     pub(super) fn current(&self) -> &Transaction {
         self.unwritten.as_ref().unwrap_or(&self.transaction)
+    }
+
+    /// Whether a successor may have issued the epoch of `producer`. If this broker still coordinates after
+    /// [`HANDOVER_TIME`], there is none: its log has lost that epoch, as in a restore.
+    fn may_have_successor(&mut self, producer: Producer, now: Instant) -> bool {
+        let known = self.current().producer;
+        if producer.id != known.id || producer.epoch <= known.epoch {
+            return false;
+        }
+
+        self.overtaken.take_if(|(earlier, _)| *earlier != known);
+        let (_, since) = *self.overtaken.get_or_insert((known, now));
+        now < since + HANDOVER_TIME
     }
 
     /// Whether the log already has all that a recovery needs to know of the `next` state.
@@ -205,6 +224,19 @@ impl Inner {
                     }
                 }
             }
+        }
+    }
+
+    /// The error for a rejected request of `producer`. A broker that hands its partitions over keeps its lease for a
+    /// moment, and must not fence a producer that has continued at the new coordinator.
+    pub(super) fn rejection(&self, id: &str, producer: Producer, error: TransactionError) -> TransactionError {
+        if error != TransactionError::Fenced || self.runtime.log.is_only_broker() {
+            return error;
+        }
+
+        match self.with_entry(id, |entry| entry.may_have_successor(producer, self.now())) {
+            Some(false) => error,
+            Some(true) | None => TransactionError::NotCoordinator,
         }
     }
 

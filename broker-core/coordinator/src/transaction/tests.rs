@@ -84,6 +84,25 @@ async fn a_waiting_producer_is_sent_to_the_new_coordinator() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_later_epoch_is_fenced_only_once_no_successor_can_have_issued_it() {
+    let Fixture { coordinator, producer, markers: _markers, .. } = open_transaction().await;
+    let errors = async |epoch| {
+        let producer = Producer { epoch, ..producer };
+        [
+            coordinator.add("a", producer, &partitions(), 2).await.unwrap_err(),
+            coordinator.verify("a", producer, &partitions()).await.unwrap_err(),
+            coordinator.end("a", producer, true, 2).await.unwrap_err(),
+        ]
+    };
+
+    assert_eq!(errors(producer.epoch + 1).await, [TransactionError::NotCoordinator; 3]);
+    assert_eq!(errors(producer.epoch - 1).await, [TransactionError::Fenced; 3]);
+
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(errors(producer.epoch + 1).await, [TransactionError::Fenced; 3]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn markers_carry_the_epoch_in_which_the_outcome_was_decided() {
     let Fixture { coordinator, log, producer, mut markers, .. } = open_transaction().await;
     log.leader_epoch.store(5, Ordering::Relaxed);
