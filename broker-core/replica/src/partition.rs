@@ -2,7 +2,7 @@
 //! high watermark.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicI32;
+use std::sync::atomic::{AtomicI32, Ordering};
 
 use bytes::Bytes;
 use levada_broker_log::{
@@ -94,6 +94,7 @@ impl PendingAppend {
         match acks {
             -1 => self.partition.wait_committed(self.leader_epoch, end).await?,
             1 => {
+                self.partition.roles.acks_1_end_offset.fetch_max(end, Ordering::AcqRel);
                 self.partition.roles.log.wait_durable(end).await.map_err(|error| match error {
                     // The log was truncated, because the next leader did not have the batch.
                     LogError::OffsetOutOfRange { .. } => ReplicaError::NotLeader,

@@ -62,6 +62,8 @@ pub(super) struct Roles {
     awaits_repair: AtomicBool,
     /// The leader epoch in which this follower has asked to take over without learning the outcome, or -1: see `copy`.
     pub(super) undecided_reclaim: AtomicI32,
+    /// The highest end offset of a batch with `acks=1`. No other batch is acknowledged above the high watermark.
+    pub(super) acks_1_end_offset: AtomicI64,
     pub(super) replica: Mutex<Replica>,
     /// Serializes role changes and truncations.
     pub(super) role_change: tokio::sync::Mutex<()>,
@@ -91,6 +93,7 @@ impl Roles {
             is_gone: false.into(),
             awaits_repair: false.into(),
             undecided_reclaim: (-1).into(),
+            acks_1_end_offset: 0.into(),
             replica: Mutex::new(replica),
             role_change: tokio::sync::Mutex::default(),
             waiters: Waiters::new(log.appended_bytes()),
@@ -348,7 +351,7 @@ impl Roles {
         Divergence {
             offset,
             high_watermark: state.high_watermark(),
-            acknowledged_end_offset: state.in_sync_end(),
+            acknowledged_end_offset: state.in_sync_end().min(self.acks_1_end_offset.load(Ordering::Acquire)),
             leader_high_watermark: response.high_watermark,
             leader_epoch_end_offset: response.diverging_epoch.end_offset,
             is_unclean: state.image().recovering,

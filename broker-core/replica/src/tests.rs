@@ -22,8 +22,8 @@ use levada_broker_log::{
     AppendOrigin, FrameReservation, LogConfig, LogError, LogManager, LogManagerOptions, PartitionLog, TopicPartition,
 };
 use levada_broker_quorum::{
-    BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, PartitionImage, QuorumError,
-    QuorumOptions, SingleNodeQuorum,
+    BoxFuture, ConfigResource, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, PartitionImage,
+    QuorumError, QuorumOptions, SingleNodeQuorum,
 };
 
 const DIR: &str = "/data";
@@ -89,19 +89,23 @@ fn dirs(sim: &SimEnv, ending: &str) -> usize {
 }
 
 async fn append(partition: &Arc<Partition>) -> Result<i64, ReplicaError> {
+    append_with_acks(partition, -1).await
+}
+
+async fn append_with_acks(partition: &Arc<Partition>, acks: i16) -> Result<i64, ReplicaError> {
     let mut builder = RecordBatchBuilder::new(Vec::new());
     builder.append(0, None, Some(b"value"), []).unwrap();
     let rules = AppendRules {
         now_ms: 0,
         origin: AppendOrigin::Client,
-        acks: -1,
+        acks,
         min_insync_replicas: 1,
         zstd_allowed: true,
         transparent_allowed: false,
         full_validation: false,
     };
     let pending = partition.append(Bytes::from(builder.finish()), rules, &mut FrameReservation::default()).await?;
-    Ok(pending.acknowledged(-1).await?.base_offset)
+    Ok(pending.acknowledged(acks).await?.base_offset)
 }
 
 #[tokio::test(start_paused = true)]
@@ -370,6 +374,47 @@ async fn a_follower_keeps_its_records_while_its_request_to_take_over_is_undecide
     assert_eq!(partition.log().log_end_offset(), 5);
     follow(11).await.take(response(3)).await.unwrap();
     assert_eq!(partition.log().log_end_offset(), 2, "a later epoch voids the request");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_leader_sets_an_uncommitted_batch_aside_only_if_it_was_acknowledged() {
+    use levada_kafka_wire::messages::fetch::{EpochEndOffset, PartitionData};
+
+    for (acks, is_acknowledged) in [(-1, false), (1, true)] {
+        let sim = SimEnv::new(14);
+        let (_logs, quorum, replicas) = open(&sim).await;
+        let partition = replicas.partition(TopicRef::Id(ID), 0).await.unwrap();
+        let me = config().node_id;
+        let led_by = |leader, leader_epoch| {
+            let partition = PartitionImage {
+                replicas: vec![me, 77],
+                isr: vec![leader],
+                leader,
+                leader_epoch,
+                partition_epoch: leader_epoch,
+                ..PartitionImage::default()
+            };
+            MetadataRecord::PartitionState { topic_id: ID, index: 0, partition }
+        };
+
+        // With too few in-sync replicas, the high watermark stays.
+        let resource = ConfigResource::Topic("t".into());
+        let two_in_sync =
+            MetadataRecord::Config { resource, key: "min.insync.replicas".to_owned(), value: Some("2".to_owned()) };
+        commit(&quorum, vec![two_in_sync, led_by(me, 5)]).await;
+        sleep(Duration::from_millis(100)).await;
+        let response = levada_env::time::timeout(Duration::from_secs(1), append_with_acks(&partition, acks)).await;
+        assert_eq!(matches!(response, Ok(Ok(0))), is_acknowledged);
+        assert_eq!((partition.high_watermark(), partition.log().log_end_offset()), (0, 1));
+
+        commit(&quorum, vec![led_by(77, 6)]).await;
+        let diverging_epoch = EpochEndOffset { epoch: 5, end_offset: 0 };
+        let follower = super::copy::FollowedPartition::new(&partition);
+        follower.take(PartitionData { diverging_epoch, ..Default::default() }).await.unwrap();
+
+        assert_eq!(partition.log().log_end_offset(), 0);
+        assert_eq!(dirs(&sim, "-stray"), usize::from(is_acknowledged));
+    }
 }
 
 /// The cluster link of a standalone node.
