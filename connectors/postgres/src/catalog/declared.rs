@@ -18,7 +18,7 @@ pub(crate) const DECLARED_TYPE: &str = "CASE WHEN a.atttypid >= 16384 OR (a.attc
      END), '{}') FROM chain JOIN pg_type t ON t.oid = id ORDER BY depth DESC LIMIT 1) END";
 
 /// The `attmissingval` of the column `a` in the relations `leaves.oids` of the table `c`, as text. A character without a
-/// Unicode equivalent would fail the whole query.
+/// Unicode equivalent would fail the whole query. A value of over 500 bytes is left out.
 pub(super) const CONSTANT: &str = "CASE WHEN a.atthasmissing OR c.relkind = 'p' THEN (SELECT min(v) \
      FROM (SELECT array_to_string(f.attmissingval, '') AS v FROM pg_attribute f WHERE f.attrelid = ANY (leaves.oids) \
      AND f.attname = a.attname AND f.atthasmissing) m HAVING min(v) = max(v) AND octet_length(min(v)) <= 500 \

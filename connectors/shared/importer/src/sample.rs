@@ -12,6 +12,7 @@ use levada_formats::{
 };
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
+/// If more files are waiting, the sample is spread over them.
 const MAX_FILES: usize = 100;
 /// The text that is read of each table.
 const TABLE_BYTES: usize = 1024 * 1024;
