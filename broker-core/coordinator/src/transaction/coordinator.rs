@@ -116,16 +116,15 @@ impl TransactionCoordinator {
                 let id = fresh.ok_or(TransactionError::NeedsProducerId)?;
                 Ok(Transaction::new(id, timeout_ms, now_ms))
             };
-            let given = self
-                .inner
-                .change(id, missing, |transaction, _, now_ms| transaction.init(expected, timeout_ms, fresh, now_ms))
-                .await;
-            match given {
+            let init = |transaction: &Transaction, _: &mut NextTransaction, now_ms| {
+                transaction.init(expected, timeout_ms, fresh, now_ms)
+            };
+            match self.inner.change(id, expected, missing, init).await {
                 Ok(Some(producer)) => return Ok(producer),
                 // The previous transaction is being aborted.
                 Ok(None) => {}
                 Err(TransactionError::NeedsProducerId) if fresh.is_none() => fresh = Some(self.fresh_id().await?),
-                Err(error) => return Err(expected.map_or(error, |producer| self.inner.rejection(id, producer, error))),
+                Err(error) => return Err(error),
             }
         }
     }
@@ -152,8 +151,7 @@ impl TransactionCoordinator {
             let step = transaction.add(producer, partitions, version, now_ms)?;
             if *next == NextTransaction::Aborted { Err(TransactionError::Concurrent) } else { Ok(step) }
         };
-        let added = self.inner.change_after(id, arrived, || Err(TransactionError::UnknownProducer), add).await;
-        added.map_err(|error| self.inner.rejection(id, producer, error))
+        self.inner.change_after(id, Some(producer), arrived, || Err(TransactionError::UnknownProducer), add).await
     }
 
     /// Checks for each partition whether it is part of the producer's open transaction.
@@ -179,8 +177,7 @@ impl TransactionCoordinator {
             }
             Ok(Step::Respond(outcomes))
         };
-        let verdicts = self.inner.change(id, || Err(TransactionError::UnknownProducer), verify).await;
-        verdicts.map_err(|error| self.inner.rejection(id, producer, error))
+        self.inner.change(id, Some(producer), || Err(TransactionError::UnknownProducer), verify).await
     }
 
     /// Commits or aborts the producer's transaction. Once the outcome is durable, returns the id and epoch that the
@@ -201,9 +198,9 @@ impl TransactionCoordinator {
                 }
                 transaction.end(producer, commits, version, fresh, now_ms)
             };
-            match self.inner.change(id, || Err(TransactionError::UnknownProducer), end).await {
+            match self.inner.change(id, Some(producer), || Err(TransactionError::UnknownProducer), end).await {
                 Err(TransactionError::NeedsProducerId) if fresh.is_none() => fresh = Some(self.fresh_id().await?),
-                ended => return ended.map_err(|error| self.inner.rejection(id, producer, error)),
+                ended => return ended,
             }
         }
     }

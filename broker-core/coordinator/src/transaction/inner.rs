@@ -25,7 +25,7 @@ use crate::runtime::{CoordinatorLog, Runtime, enqueue, loaded};
 use levada_broker_quorum::ProducerIdAllocator;
 use transition::TransitionWrite;
 
-/// How long a coordinator may take to notice that it was deposed. It is twice the longest lease of a broker.
+/// How long a coordinator may take to notice that it was deposed. It is more than twice the longest lease of a broker.
 const HANDOVER_TIME: Duration = Duration::from_secs(3);
 
 /// One partition of `__transaction_state`.
@@ -181,19 +181,22 @@ impl Inner {
 
     /// Runs `decide` with exclusive access to a transactional id, and returns when the resulting state is durable.
     /// Waits for a limited time if another change is in progress. `missing` creates the state of an unknown id.
+    /// `sender` is the producer that the request names, if any.
     pub(super) async fn change<T>(
         self: &Arc<Self>,
         id: &str,
+        sender: Option<Producer>,
         missing: impl Fn() -> Result<Transaction, TransactionError>,
         decide: impl Fn(&Transaction, &mut NextTransaction, i64) -> Result<Step<T>, TransactionError>,
     ) -> Result<T, TransactionError> {
-        self.change_after(id, |_| {}, missing, decide).await
+        self.change_after(id, sender, |_| {}, missing, decide).await
     }
 
     /// Like [`Self::change`], and calls `arrived` once before the first decision, even if that has to wait for a write.
     pub(super) async fn change_after<T>(
         self: &Arc<Self>,
         id: &str,
+        sender: Option<Producer>,
         arrived: impl FnOnce(&mut Entry),
         missing: impl Fn() -> Result<Transaction, TransactionError>,
         decide: impl Fn(&Transaction, &mut NextTransaction, i64) -> Result<Step<T>, TransactionError>,
@@ -209,7 +212,7 @@ impl Inner {
                 if let Some(arrived) = arrived.take() {
                     arrived(entry);
                 }
-                self.decide(entry, &decide)
+                self.decide(entry, &decide).map_err(|error| self.rejection(entry, sender, error))
             });
             match outcome.unwrap_or(Err(TransactionError::NotCoordinator))? {
                 Outcome::Done(response) => return Ok(response),
@@ -227,17 +230,17 @@ impl Inner {
         }
     }
 
-    /// The error for a rejected request of `producer`. A broker that hands its partitions over keeps its lease for a
+    /// The error for a rejected request of `sender`. A broker that hands its partitions over keeps its lease for a
     /// moment, and must not fence a producer that has continued at the new coordinator.
-    pub(super) fn rejection(&self, id: &str, producer: Producer, error: TransactionError) -> TransactionError {
+    fn rejection(&self, entry: &mut Entry, sender: Option<Producer>, error: TransactionError) -> TransactionError {
         if error != TransactionError::Fenced || self.runtime.log.is_only_broker() {
             return error;
         }
 
-        match self.with_entry(id, |entry| entry.may_have_successor(producer, self.now())) {
-            Some(false) => error,
-            Some(true) | None => TransactionError::NotCoordinator,
+        if sender.is_some_and(|producer| entry.may_have_successor(producer, self.now())) {
+            return TransactionError::NotCoordinator;
         }
+        error
     }
 
     fn decide<T>(
