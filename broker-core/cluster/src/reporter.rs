@@ -125,7 +125,7 @@ impl StatusReporter {
             status.nodes.iter_mut().filter(is_silent).for_each(|node| "away".clone_into(&mut node.state));
         }
         // Partitions grow in batches. Between two batches none moves, but the loss of a node is not safe yet.
-        status.moving += pending_growth(&image, &self.node.rules, Replication::default());
+        status.moving += pending_growth(&image, Replication::default());
 
         let mut lacking = Vec::new();
         for topic in image.topics() {

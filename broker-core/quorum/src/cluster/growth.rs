@@ -2,7 +2,7 @@
 //! drain.
 
 use super::TopicRules;
-use super::load::{Load, Weight, is_moving};
+use super::load::{Load, Weight, available_brokers, is_moving};
 use super::reassignment::reassign;
 use crate::entities::{ConfigResource, PartitionImage};
 use crate::image::{MetadataImage, TopicImage};
@@ -52,8 +52,8 @@ pub fn grow_replication(image: &MetadataImage, rules: &dyn TopicRules, policy: R
 }
 
 /// The number of partitions that wait for [`grow_replication`] to start adding their replicas.
-pub fn pending_growth(image: &MetadataImage, rules: &dyn TopicRules, policy: Replication) -> usize {
-    let brokers = Load::of(image, rules).brokers.len();
+pub fn pending_growth(image: &MetadataImage, policy: Replication) -> usize {
+    let brokers = available_brokers(image).count();
     let mut pending = 0;
     for topic in image.topics() {
         let Some(factor) = target_factor(image, topic, policy, brokers) else { continue };

@@ -55,11 +55,17 @@ pub(super) struct Share {
     pub first: u64,
 }
 
+/// The brokers that can take partitions: those that are active and not draining.
+pub(super) fn available_brokers(image: &MetadataImage) -> impl Iterator<Item = i32> {
+    let active = image.brokers.values().filter(|broker| standing(image, broker.id) == Standing::Full);
+    active.filter(|broker| !broker.draining).map(|broker| broker.id)
+}
+
 /// The load of all brokers, as it will be once the current moves are complete.
 #[derive(Debug)]
 pub(super) struct Load<'a> {
     pub image: &'a MetadataImage,
-    /// The brokers that can take partitions: those that are active and not draining.
+    /// The [`available_brokers`].
     pub brokers: Vec<i32>,
     /// The number of partitions that are being reassigned or are gaining replicas.
     pub moving: usize,
@@ -69,8 +75,7 @@ pub(super) struct Load<'a> {
 
 impl<'a> Load<'a> {
     pub(super) fn of(image: &'a MetadataImage, rules: &dyn TopicRules) -> Self {
-        let available = image.brokers.values().filter(|it| !it.draining && standing(image, it.id) == Standing::Full);
-        let brokers = available.map(|broker| broker.id).collect();
+        let brokers = available_brokers(image).collect();
         let mut load = Self { image, brokers, moving: 0, classes: BTreeMap::new(), topics: BTreeMap::new() };
 
         for topic in image.topics() {

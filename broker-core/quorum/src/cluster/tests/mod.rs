@@ -302,14 +302,14 @@ fn shares(image: &MetadataImage) -> [(usize, usize); 4] {
 #[test]
 fn growth_is_pending_between_batches() {
     let policy = Replication { factor: 3, at_once: 4 };
-    assert_eq!(pending_growth(&cluster(1, &[1]), &CLEAN, policy), 0);
+    assert_eq!(pending_growth(&cluster(1, &[1]), policy), 0);
 
     let mut image = with_partitions(cluster(3, &[1]), 9);
     for pending in [5, 1, 0] {
         image.apply_all(&grow_replication(&image, &CLEAN, policy));
-        assert_eq!(pending_growth(&image, &CLEAN, policy), pending);
+        assert_eq!(pending_growth(&image, policy), pending);
         catch_up(&mut image);
-        assert_eq!(pending_growth(&image, &CLEAN, policy), pending);
+        assert_eq!(pending_growth(&image, policy), pending);
     }
 }
 
