@@ -50,7 +50,8 @@ pub(crate) struct StreamingConfig {
     #[config(key = "slot.retained.policy", default = "alert", group = "Streaming")]
     pub retained_policy: RetainedPolicy,
     /// Whether the slot keeps the changes after the cluster's last checkpoint, so that a restore loses none. It holds
-    /// back at most 1 GiB, three checkpoint intervals, and half of `max_slot_wal_keep_size`. Specific to Levada.
+    /// back at most 1 GiB, three checkpoint intervals, and half of `max_slot_wal_keep_size` or of
+    /// `slot.retained.max.bytes`. Specific to Levada.
     #[config(key = "slot.hold.for.checkpoints", default = "true", importance = "low", group = "Streaming")]
     pub holds_for_checkpoints: bool,
     /// Directory to which large transactions are spilled until they commit. By default, the node's data directory.

@@ -115,6 +115,7 @@ pub(crate) struct OwnConfig {
     #[config(key = "widen.integers", default = "false", importance = "low", group = "Levada")]
     pub widens_integers: bool,
     /// Let the database round or truncate a value that has more precision than its column, instead of rejecting the record.
+    /// If it is not set, it is true with `errors.tolerance=all` and no dead letter queue.
     #[config(key = "rounding.allowed", default = "false", importance = "low", group = "Levada")]
     pub rounding: bool,
     /// Whether deferrable constraints are checked only at the end of each batch. Use it for tables that reference each
