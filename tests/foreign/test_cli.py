@@ -272,6 +272,15 @@ def test_cluster_takes_the_flags_of_the_other_commands(broker, daemons, tmp_path
     cli.refused("cluster", "secret", "--data-dir", tmp_path / "absent", code=FAILED, words=["absent", "no join secret"])
 
 
+def test_a_named_directory_is_recovered_although_the_environment_selects_a_node(cli, daemons):
+    node = daemons()
+    node.stop()
+
+    cli.refused("cluster", "recover", "--yes", code=VALIDATION, words=["LEVADA_URL", "--data-dir"])
+    cli.refused("cluster", "--node", node.bootstrap, "recover", "--yes", "--data-dir", node.data_dir, code=VALIDATION, words=["--node"])
+    assert "is now the only node" in cli.run("cluster", "recover", "--yes", "--data-dir", node.data_dir).stderr
+
+
 def test_topics(cli, unique):
     topic = unique("cli-topic")
     cli.run("topics", "create", topic, "-p", 2, "-c", "retention.ms=3600000")

@@ -26,11 +26,15 @@ pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
     let (request, done) = match &arguments.command {
         Some(ClusterCommand::Secret) => return print_secret(arguments),
         Some(ClusterCommand::Recover(recover)) => {
-            if arguments.node.is_some() || arguments.access.names_target() {
+            // An operator's shell often exports LEVADA_URL, which must not stop the recovery of a named directory.
+            let is_ambiguous = arguments.access.names_target() && arguments.inputs.data_dir.is_none();
+            if arguments.node.is_some() || is_ambiguous {
                 return Err(CliError::config(
-                    "recover works on a data directory of this machine: name it with --data-dir, and name no node",
+                    "recover works on a data directory of this machine, and not on the node that a flag or a variable \
+                     such as LEVADA_URL selects: name the directory with --data-dir, and leave out --node",
                 ));
             }
+
             let settings = config::settings(&arguments.inputs)?;
             return keeping_owner(&settings, || {
                 cluster_recover::run(&settings, log_dir(&settings), recover.yes, arguments.access.output)
