@@ -1,6 +1,9 @@
 """A table that a record has stopped has a way back."""
 import pytest
+from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
 
+import admin
+import levada
 from mirror import KEYED, SINK
 from test_mirror_preset import run, started, wait_for_cause
 from test_mirror_safety import advised, pipe, server  # noqa: F401
@@ -30,6 +33,22 @@ def test_a_large_value_survives_two_key_changes(pipe):  # noqa: F811
     pipe.source.sql("UPDATE pages SET id = 2; UPDATE pages SET n = 2; UPDATE pages SET id = 3")
     pipe.wait_until_equal()
     pipe.wait_until_settled()
+
+
+@pytest.mark.parametrize("pipe", ["postgres", *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("sqlite", "iceberg"))], indirect=True)
+def test_a_quiet_table_is_verified_although_its_group_missed_a_commit(pipe):  # noqa: F811
+    """A crash between the target's commit and the group's leaves this state."""
+    started(pipe, KEYED, "items")
+    bootstrap, group, topic = pipe.node.bootstrap, f"connect-{SINK}", "shop.public.items"
+
+    with pipe.stopped(SINK):
+        levada.wait_for(lambda: not admin.members(bootstrap, group), 30, "the sink has left its group")
+        rewound = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0, 1)])
+        admin.client(bootstrap).alter_consumer_group_offsets([rewound])[group].result(admin.TIMEOUT)
+        assert admin.committed(bootstrap, group, topic) == {0: 1}
+
+    levada.wait_for(lambda: admin.committed(bootstrap, group, topic)[0] > 1, 60, "the group follows the target")
+    assert [table["verdict"] for table in pipe.verify().values()] == ["equal"]
 
 
 SLOW_TRIGGERS = {

@@ -13,6 +13,7 @@ type OnPut = Box<dyn FnMut(&dyn SinkTaskContext, &[SinkRecord]) -> Result<()> + 
 #[derive(Default)]
 struct Probe {
     context: Option<Arc<dyn SinkTaskContext>>,
+    seek_in_open: Option<i64>,
     pauses_in_open: Vec<TopicPartition>,
     pauses_in_pre_commit: Vec<TopicPartition>,
     on_put: Option<OnPut>,
@@ -46,6 +47,11 @@ impl SinkTask for Task {
     }
 
     fn open(&mut self, _: &[Committed], _: &[TopicPartition]) -> Result<()> {
+        let seek = self.0.lock().seek_in_open;
+        if let Some(offset) = seek {
+            self.context().seek(&partition("rows", 0), offset)?;
+        }
+
         let partitions = self.0.lock().pauses_in_open.clone();
         self.context().pause(&partitions)
     }
@@ -146,6 +152,38 @@ async fn a_seek_works_in_a_put_in_a_failed_put_and_from_another_thread() {
     eventually("the records come again", || async { world.committed().await == Some(3) }).await;
     assert_eq!(task.offsets(0), [0, 1, 2, 2, 1, 2]);
     handle.stop(Duration::from_secs(30)).await;
+    world.broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_group_follows_a_task_that_begins_at_the_end_of_a_quiet_topic() {
+    for committed in [None, Some(1)] {
+        let (world, task) = (World::new().await, Task::default());
+        if committed.is_some() {
+            world.bus.alter_group_offsets("connect-s", vec![(partition("rows", 0), committed)]).await.unwrap();
+        }
+
+        task.0.lock().seek_in_open = Some(3);
+        let handle = world.spawn_sink(&[], Box::new(task.clone()));
+        eventually("the group is at the task's offset", || async { world.committed().await == Some(3) }).await;
+        assert_eq!((task.offsets(0), world.trace()), (vec![], None));
+
+        handle.stop(Duration::from_secs(30)).await;
+        world.broker.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_group_keeps_its_offset_if_a_task_begins_past_the_end() {
+    let (world, task) = (World::new().await, Task::default());
+    world.bus.alter_group_offsets("connect-s", vec![(partition("rows", 0), Some(1))]).await.unwrap();
+
+    task.0.lock().seek_in_open = Some(99);
+    let handle = world.spawn_sink(&[], Box::new(task.clone()));
+    eventually("the task fails", || async { world.trace().is_some() }).await;
+    handle.stop(Duration::from_secs(30)).await;
+
+    assert_eq!(world.committed().await, Some(1));
     world.broker.shutdown().await;
 }
 

@@ -4,7 +4,7 @@
 
 use super::SinkTaskOptions;
 use crate::task::SharedTaskState;
-use levada_bus::{BusConsumer, OffsetReset};
+use levada_bus::{BusConsumer, GroupPosition, OffsetReset};
 use levada_connector_api::{
     Committed, Diagnostic, DiagnosticKind, Preset,
     cluster::{TRIMMED, with_empty_start},
@@ -13,6 +13,12 @@ use levada_env::time::{self, Duration};
 use std::collections::HashMap;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The position of the sink's group in each partition; `None` if the brokers do not respond in time.
+pub(super) fn positions(shared: &SharedTaskState, options: &SinkTaskOptions) -> Option<Vec<GroupPosition>> {
+    let lookup = async { time::timeout(LOOKUP_TIMEOUT, shared.runtime.bus.group_positions(&options.consumer)).await };
+    Some(shared.block_on(lookup).ok()?.ok()?.partitions)
+}
 
 /// Gives [`TRIMMED`] to each partition without an offset, unless the sink is known to get all its records.
 pub(super) fn mark(
@@ -25,12 +31,11 @@ pub(super) fn mark(
         return;
     }
 
-    let lookup = async { time::timeout(LOOKUP_TIMEOUT, shared.runtime.bus.group_positions(&options.consumer)).await };
     let mut starts = HashMap::new();
     if options.consumer.offset_reset == OffsetReset::Earliest
-        && let Ok(Ok(found)) = shared.block_on(lookup)
+        && let Some(found) = positions(shared, options)
     {
-        starts.extend(found.partitions.into_iter().map(|position| (position.partition, position.start)));
+        starts.extend(found.into_iter().map(|position| (position.partition, position.start)));
     }
 
     for new in added.iter_mut().filter(|one| one.offset.is_none()) {

@@ -76,6 +76,12 @@ impl Offsets {
         true
     }
 
+    /// Whether a task that has consumed nothing in a partition would begin beyond the group's offset at `offset`.
+    pub(super) fn begins_ahead(&self, partition: &TopicPartition, offset: i64) -> bool {
+        let entry = self.entries.get(partition);
+        entry.is_some_and(|entry| entry.consumed.is_none() && offset > entry.committed.unwrap_or(0))
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

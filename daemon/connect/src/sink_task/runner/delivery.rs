@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     sink_task::{
-        cuts,
+        cuts, head_start,
         merging::Collected,
         record::{Unconverted, convert},
         requests::Changes,
@@ -49,9 +49,11 @@ impl Runner {
             return Ok(());
         }
         let Some(Changes { seeks, paused }) = self.context.take_changes() else { return Ok(()) };
-        for (partition, offset) in seeks {
-            self.seek(&partition, offset)?;
+        for (partition, offset) in &seeks {
+            self.seek(partition, *offset)?;
         }
+        head_start::accept(&self.shared, &self.spec.options, &mut self.offsets, seeks);
+
         for partition in self.offsets.partitions() {
             self.consumer.set_partition_paused(&partition, paused.contains(&partition));
         }
