@@ -19,9 +19,11 @@ use levada_connector_api::{Diagnostic, Severity};
 use levada_env::time::Duration;
 use levada_reconciler::Report;
 use levada_telemetry::plural::counted;
+use serde::Deserialize;
 
 /// The overall health of a connector.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
 pub enum HealthState {
     /// Not started yet.
     Starting,
@@ -36,10 +38,27 @@ pub enum HealthState {
     /// Running, but making no progress on pending work.
     Stalled,
     /// All tasks have failed, or the connector has failed and has no tasks.
+    /// A state that a worker of a later release reports also counts as this.
+    #[default]
+    #[serde(other)]
     Failed,
 }
 
 impl HealthState {
+    /// The state of a group of connectors: the one that needs the most attention.
+    pub fn worst(states: impl IntoIterator<Item = Self>) -> Self {
+        let rank = |state: &Self| match state {
+            Self::Healthy => 0,
+            Self::Starting => 1,
+            Self::Degraded => 2,
+            Self::Paused => 3,
+            Self::Stopped => 4,
+            Self::Stalled => 5,
+            Self::Failed => 6,
+        };
+        states.into_iter().max_by_key(rank).unwrap_or_default()
+    }
+
     /// The name in REST responses, logs and metrics.
     pub fn name(self) -> &'static str {
         match self {

@@ -96,8 +96,8 @@ async fn two_workers_run_their_shares_and_hand_them_over() {
     assert_eq!(second_worker.take_log(), ["start c", "start c-0"]);
 
     // The owner corrects a late write of the previous owner.
-    first.view().statuses.put(StatusKey::Task("c".into(), 0), State::Failed, None, None);
-    first.view().statuses.flush().await;
+    levada_connect::testing::statuses(first.view()).put(StatusKey::Task("c".into(), 0), State::Failed, None, None);
+    first.view().flush_reports().await;
     assert_eq!(task_states(&second, "c"), [State::Running; 2]);
     runs(&first, "c", 2).await;
 }
@@ -144,7 +144,7 @@ async fn a_worker_that_its_group_has_dropped_writes_nothing_as_an_owner() {
         handle.offset_store.put("c", &[(OffsetMap::new(), Some(offset))], Some(&OwnerToken::new())).await
     };
     let written = async || {
-        handle.view().statuses.flush().await;
+        handle.view().flush_reports().await;
         let mut topics = [CONFIGS, "connect-offsets", "connect-status"].map(|topic| bus.records(topic));
         // The notes of tasks need no lease, because they count only together with a status.
         topics[2].retain(|(key, _)| !key.starts_with("levada-problems-"));

@@ -7,7 +7,7 @@ use crate::{
     v1::Problem,
 };
 use levada_connector_api::{Config, Progress, TaskState};
-use levada_monitor::health::{CauseKind, Circumstances};
+use levada_monitor::health::{CauseKind, Circumstances, HealthState};
 use levada_reconciler::{ChangedTable, CopyFreshness};
 use levada_verify::Report;
 use serde::Deserialize;
@@ -52,7 +52,7 @@ pub enum Command<'a> {
 pub struct Health {
     pub(crate) name: String,
     #[serde(rename = "health")]
-    pub(crate) state: String,
+    pub(crate) state: HealthState,
     pub(crate) causes: Vec<String>,
     pub(crate) cause_kinds: Vec<CauseKind>,
     pub(crate) circumstances: Circumstances,

@@ -10,13 +10,11 @@ use crate::{
     v1::{Mirror, Pipeline, PipelineConnector, Problem, VerificationSummary},
 };
 use levada_connector_api::Activity;
+use levada_monitor::health::HealthState;
 use levada_monitor::{facts::RunState, monitor::applications_of};
 use levada_reconciler::{CopyFreshness, Feed, MirrorFacts, TableState, TableStatus};
 use levada_table_sync::consistency::Applied;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The healths from worst to best.
-const HEALTHS: [&str; 7] = ["FAILED", "STALLED", "STOPPED", "PAUSED", "DEGRADED", "STARTING", "HEALTHY"];
 
 /// Keeps the first failure of the reads for one status, so that a missing part is not taken for an empty one.
 #[derive(Default)]
@@ -148,8 +146,7 @@ async fn observe(
     }
 
     let healths = || [&of_source].into_iter().chain(&of_sinks);
-    let rank = |state: &str| HEALTHS.iter().position(|known| *known == state).unwrap_or(0);
-    let states = healths().map(|health| health.state.as_str()).chain(reads.failure.is_some().then_some("STALLED"));
+    let states = healths().map(|health| health.state).chain(reads.failure.is_some().then_some(HealthState::Stalled));
 
     let failures = reads.failure.iter().map(ToString::to_string).collect();
     let unread = Health { name: source.clone(), causes: failures, ..Health::default() };
@@ -167,7 +164,7 @@ async fn observe(
     let pipeline = Pipeline {
         name: members.name.clone(),
         kind: members.kind,
-        health: HEALTHS[states.map(rank).min().unwrap_or(0)].to_owned(),
+        health: HealthState::worst(states).name().to_owned(),
         causes,
         explanations,
         problems: healths().flat_map(causes_of).cloned().collect(),
@@ -301,7 +298,7 @@ fn connector(
         name: member.name.clone(),
         class: member.config.get("connector.class").cloned().unwrap_or_default(),
         address: address(cx, member),
-        health: health.map(|health| health.state.clone()).unwrap_or_default(),
+        health: health.map(|health| health.state.name().to_owned()).unwrap_or_default(),
         lag: lags(cx, &member.name).map(own_lag),
         shared_with: member.shared_with.clone(),
         current_as_of_ms: times.min().flatten(),
@@ -322,11 +319,11 @@ async fn health(cx: &Context, connector: &str) -> Health {
 /// Stands in for a health that could not be read. A rebalance also fails a read, so not every error shows that the connector is gone.
 pub(crate) fn unknown_health(connector: &str, error: &PipelineError) -> Health {
     let (state, cause) = if error.kind() == ErrorKind::NotFound {
-        ("FAILED", "the connector does not exist; remove the mirror, and create it again".to_owned())
+        (HealthState::Failed, "the connector does not exist; remove the mirror, and create it again".to_owned())
     } else {
-        ("STALLED", format!("its health cannot be read at present: {}", error.message()))
+        (HealthState::Stalled, format!("its health cannot be read at present: {}", error.message()))
     };
-    Health { name: connector.to_owned(), state: state.to_owned(), causes: vec![cause], ..Health::default() }
+    Health { name: connector.to_owned(), state, causes: vec![cause], ..Health::default() }
 }
 
 fn causes_of(health: &Health) -> impl Iterator<Item = &Problem> {

@@ -59,7 +59,7 @@ pub use workload::Workload;
 use super::{
     plugin::{Loader, Registry},
     preview,
-    store::{ConfigStore, InternalTopic, OffsetStore, StatusStore},
+    store::{ConfigStore, InternalTopic, OffsetStore, ReportStore, StatusStore},
     validate::Converters,
     worker::{Worker, WorkerOptions},
 };
@@ -157,6 +157,8 @@ impl Herder {
         let view = Arc::new(View {
             config: Arc::clone(&config),
             statuses: Arc::clone(&self.statuses),
+            notes: Arc::clone(&self.statuses.notes),
+            reports: ReportStore(Arc::clone(&self.statuses)),
             row_claims: Arc::clone(&self.reports.row_claims),
             topic_claims: Arc::clone(&self.reports.topic_claims),
             registry: RwLock::new(self.registry),

@@ -46,7 +46,7 @@ impl TaskReports {
         let (versions, waiting) = (Mutex::default(), Mutex::default());
         let configs = Arc::default();
         Arc::new(Self {
-            row_claims: Arc::new(RowClaims::new(Arc::clone(&statuses), Arc::clone(&configs))),
+            row_claims: Arc::new(RowClaims::new(Arc::clone(&statuses.notes), Arc::clone(&configs))),
             topic_claims: Arc::new(TopicClaims::new(Arc::clone(&statuses), Arc::clone(&configs))),
             statuses,
             configs,
@@ -134,7 +134,7 @@ impl TableNotes for TaskReports {
     }
 
     fn review(&self, task: &TaskId, name: &str) -> Review {
-        self.statuses.reviews.get(&task.connector, &task.connector, name)
+        self.statuses.notes.reviews.get(&task.connector, &task.connector, name)
     }
 
     fn has_older_workers(&self) -> bool {
@@ -157,7 +157,7 @@ impl TableNotes for TaskReports {
     }
 
     fn unfilled_found(&self, task: &TaskId, report: ReportUnfilled) {
-        self.statuses.unfilled.put(&task.connector, report);
+        self.statuses.notes.unfilled.put(&task.connector, report);
     }
 
     fn open_gaps(&self, task: &TaskId) -> Vec<String> {
@@ -216,7 +216,7 @@ impl TableNotes for TaskReports {
                 self.statuses.put_gap(&task.connector, &report);
                 self.statuses.flush().await;
             }
-            self.statuses.share(ids, &task.connector, Some(id)).await;
+            self.statuses.notes.share(ids, &task.connector, Some(id)).await;
         })
     }
 }

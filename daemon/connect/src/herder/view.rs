@@ -5,13 +5,14 @@ use super::{
     retried::RetriedTasks, workload::Workload,
 };
 use crate::{
+    gaps::Gaps,
     plugin::{Loader, Placement, Plugin, Registry},
     preset::{self, Presets},
     row_claims::RowClaims,
     sink_task::SinkTaskOptions,
     store::{
-        ConfigMark, ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, StatusKey, StatusStore, TargetState,
-        TopicClaims,
+        ConfigMark, ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, NoteStore, ReportStore, Status,
+        StatusKey, StatusStore, TargetState, TopicClaims,
     },
     task::TaskId,
     worker::RunningTask,
@@ -19,15 +20,22 @@ use crate::{
 use levada_connector_api::Config;
 use levada_env::{Instant, time::Duration};
 use parking_lot::RwLock;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 use tokio::sync::watch;
 
 /// The herder's read side: configurations, statuses and tasks.
 pub struct View {
     /// The replayed config topic.
     pub config: Arc<RwLock<ConfigState>>,
-    /// The replayed status topic, with its notes.
-    pub statuses: Arc<StatusStore>,
+    /// The replayed status topic. Other crates read it through this view's methods, `notes` and `reports`.
+    pub(crate) statuses: Arc<StatusStore>,
+    /// Levada's own records in the status topic.
+    pub notes: Arc<NoteStore>,
+    /// The reports that are stored in the status topic.
+    pub reports: ReportStore,
     /// Which sources with `preset=table` have written which topics.
     pub row_claims: Arc<RowClaims>,
     /// Which CDC sources have the topics of which tables.
@@ -173,6 +181,27 @@ impl View {
         })
     }
 
+    /// The status of a connector's instance.
+    pub fn instance_status(&self, name: &str) -> Option<Status> {
+        self.statuses.read(|all| all.connector(name).cloned())
+    }
+
+    /// The status of a task.
+    pub fn task_status(&self, id: &TaskId) -> Option<Status> {
+        self.statuses
+            .read(|all| all.tasks(&id.connector).find(|(number, _)| *number == id.task).map(|(_, own)| own.clone()))
+    }
+
+    /// The id in this worker's statuses.
+    pub fn worker_id(&self) -> &str {
+        self.statuses.worker_id()
+    }
+
+    /// What a connector is known to have lost or altered.
+    pub fn gaps(&self, name: &str) -> Gaps {
+        self.statuses.read(|all| Gaps::of(all, name))
+    }
+
     /// Whether a consumer group belongs to an existing sink.
     pub fn owns_group(&self, group: &str) -> bool {
         let state = self.config.read();
@@ -191,6 +220,17 @@ impl View {
     /// The topics a connector has used.
     pub fn topics(&self, name: &str) -> Vec<String> {
         self.statuses.read(|all| all.topics(name))
+    }
+
+    /// When a connector has first used a topic, in milliseconds since the epoch.
+    pub fn topic_discovered_ms(&self, name: &str, topic: &str) -> Option<i64> {
+        let key = StatusKey::Topic { connector: name.to_owned(), topic: topic.to_owned() };
+        self.statuses.read(|all| all.discovered_ms(&key))
+    }
+
+    /// The connectors whose used topics have changed since the last call.
+    pub fn take_topic_changes(&self) -> BTreeSet<String> {
+        self.statuses.take_topic_changes()
     }
 
     /// The recent events of all connectors.
@@ -238,7 +278,7 @@ impl View {
 
     /// The ids of the findings that users have dismissed.
     pub fn dismissals(&self, name: &str) -> Vec<String> {
-        self.statuses.notes.dismissals.get(name).unwrap_or_default()
+        self.notes.dismissals.get(name).unwrap_or_default()
     }
 
     /// A connector's configuration, or the 404 for it.

@@ -1,7 +1,7 @@
 //! Keeps the claims in the status topic, where they outlive a source and its offsets.
 
 use super::{Claimant, Conflict, claimant::is_copy, rules::Holder};
-use crate::store::{Claim, ConfigState, StatusStore};
+use crate::store::{Claim, ConfigState, NoteStore};
 use parking_lot::RwLock;
 use std::sync::Arc;
 
@@ -10,25 +10,25 @@ type Stored = levada_bus::Result<Result<(), Conflict>>;
 
 /// The claims of all sources with `preset=table`.
 pub struct RowClaims {
-    statuses: Arc<StatusStore>,
+    notes: Arc<NoteStore>,
     configs: Arc<RwLock<ConfigState>>,
 }
 
 impl RowClaims {
-    pub(crate) fn new(statuses: Arc<StatusStore>, configs: Arc<RwLock<ConfigState>>) -> Self {
-        Self { statuses, configs }
+    pub(crate) fn new(notes: Arc<NoteStore>, configs: Arc<RwLock<ConfigState>>) -> Self {
+        Self { notes, configs }
     }
 
     /// Admits a source to the cluster's present history.
     pub(crate) async fn start(&self, source: &Claimant) -> Stored {
-        let notes = &self.statuses.notes.row_recoveries;
+        let notes = &self.notes.row_recoveries;
         let known = notes.get(&source.name);
         if let Err(conflict) = source.check_restore(known) {
             return Ok(Err(conflict));
         }
 
         // A broker that has just joined may report too few.
-        self.statuses.store_note(notes, &source.name, known.max(Some(source.recoveries))).await.map(Ok)
+        self.notes.store(notes, &source.name, known.max(Some(source.recoveries))).await.map(Ok)
     }
 
     /// The topics for which a source has forgotten its rows.
@@ -51,28 +51,28 @@ impl RowClaims {
             Err(conflict) => return Ok(Err(conflict)),
         };
 
-        let notes = &self.statuses.notes.row_claims;
-        self.statuses.store_note(notes, &key(&wants), Some(wants.clone())).await?;
+        let notes = &self.notes.row_claims;
+        self.notes.store(notes, &key(&wants), Some(wants.clone())).await?;
         for claim in ended {
-            self.statuses.store_note(notes, &key(claim), None).await?;
+            self.notes.store(notes, &key(claim), None).await?;
         }
         Ok(Ok(()))
     }
 
     /// Call this before a source's offsets are removed. From then on, its topics decide whether it may start.
     pub async fn note_reset(&self, name: &str, has_offsets: bool, now_ms: i64) -> levada_bus::Result<()> {
-        let notes = &self.statuses.notes;
+        let notes = &*self.notes;
         let forgotten: Vec<_> = self.claims().filter(|claim| has_offsets && claim.source == name).collect();
 
         for claim in forgotten {
             let key = key(&claim);
-            self.statuses.store_note(&notes.row_claims, &key, Some(Claim { reset_ms: Some(now_ms), ..claim })).await?;
+            self.notes.store(&notes.row_claims, &key, Some(Claim { reset_ms: Some(now_ms), ..claim })).await?;
         }
-        self.statuses.store_note(&notes.row_recoveries, name, None).await
+        self.notes.store(&notes.row_recoveries, name, None).await
     }
 
     fn claims(&self) -> impl Iterator<Item = Claim> + use<> {
-        self.statuses.notes.row_claims.all().into_values()
+        self.notes.row_claims.all().into_values()
     }
 
     fn holder(&self, claim: &Claim, source: &Claimant) -> Holder {

@@ -8,13 +8,10 @@
 //! discarded when it joins.
 
 use super::{
-    note_map::NoteMap,
-    notes::Notes,
-    reviews::Reviews,
+    note_store::NoteStore,
     status_state::{self, State, Status, StatusKey, StatusState, StatusValue},
     stored_report::{Admission, admit},
     topic::InternalTopic,
-    unfilled_tables::UnfilledTables,
     write_lease::WriteMode,
 };
 use levada_bus::{LostRecords, TopicRecord, WriteRecord};
@@ -39,7 +36,7 @@ const BACKOFF: [Duration; 4] =
 
 /// Writes and replays the status topic.
 pub struct StatusStore {
-    topic: InternalTopic,
+    topic: Arc<InternalTopic>,
     worker_id: String,
     state: RwLock<StatusState>,
     /// The topic's state up to the read position.
@@ -51,11 +48,7 @@ pub struct StatusStore {
     wake: Notify,
     drained: Notify,
     /// The records that are not statuses.
-    pub notes: Notes,
-    /// What has closed the reports of changed tables.
-    pub reviews: Reviews,
-    /// What may become a stored report.
-    pub unfilled: UnfilledTables,
+    pub(crate) notes: Arc<NoteStore>,
 }
 
 /// The keys whose current value has not been written to the topic yet. Pure state.
@@ -95,7 +88,10 @@ impl Backlog {
 impl StatusStore {
     /// A store on `topic`, whose statuses carry `worker_id`.
     pub fn new(topic: InternalTopic, worker_id: String) -> Arc<Self> {
+        let topic = Arc::new(topic);
+
         Arc::new(Self {
+            notes: Arc::new(NoteStore::new(Arc::clone(&topic))),
             topic,
             worker_id,
             state: RwLock::default(),
@@ -105,9 +101,6 @@ impl StatusStore {
             topic_changes: Mutex::default(),
             wake: Notify::new(),
             drained: Notify::new(),
-            notes: Notes::default(),
-            reviews: Reviews::default(),
-            unfilled: UnfilledTables::default(),
         })
     }
 
@@ -116,8 +109,7 @@ impl StatusStore {
         let mut loaded = StatusState::default();
         self.topic
             .load(|record| {
-                self.notes.apply(record.key.as_deref(), record.value.as_deref());
-                self.reviews.apply(record.key.as_deref(), record.value.as_deref());
+                self.notes.replay(&record);
                 loaded.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
             })
             .await?;
@@ -154,8 +146,7 @@ impl StatusStore {
     }
 
     fn take_in(&self, record: &TopicRecord, owns: impl Fn(&StatusKey) -> bool) {
-        self.notes.apply(record.key.as_deref(), record.value.as_deref());
-        self.reviews.apply(record.key.as_deref(), record.value.as_deref());
+        self.notes.replay(record);
         let Some(key) = record.key.as_deref().and_then(StatusKey::parse) else { return };
         let value = record.value.as_deref().and_then(|value| status_state::parse(&key, value));
         if value.is_none() && record.value.is_some() {
@@ -175,47 +166,6 @@ impl StatusStore {
             _ if owns(&key) => self.mark(key),
             Some(value) => all.put(key, value),
             None => all.remove(&key),
-        }
-    }
-
-    /// Reads the notes of the whole topic, without changing [`Self::notes`].
-    pub(super) async fn read_notes(&self) -> levada_bus::Result<Notes> {
-        let notes = Notes::default();
-        self.topic.load(|record| notes.apply(record.key.as_deref(), record.value.as_deref())).await?;
-        Ok(notes)
-    }
-
-    /// Appends the records of [`Self::notes`] and [`Self::reviews`].
-    pub async fn write_notes(&self, records: Vec<WriteRecord>) -> levada_bus::Result<()> {
-        let mut pending = self.notes.begin_write(records.clone());
-        self.topic.write(records).await?;
-
-        pending.confirm();
-        Ok(())
-    }
-
-    /// Stores a note if it has changed. After a failure the old one stays, so that the next call tries again.
-    pub async fn store_note<T>(&self, notes: &NoteMap<T>, name: &str, value: Option<T>) -> levada_bus::Result<()>
-    where
-        T: Clone + PartialEq + Send + Sync + serde::Serialize + serde::de::DeserializeOwned,
-    {
-        let before = notes.get(name);
-        let Some(record) = notes.change(name, value) else { return Ok(()) };
-
-        let written = self.write_notes(vec![record]).await;
-        if written.is_err() {
-            notes.put(name, before);
-        }
-        written
-    }
-
-    /// [`Self::store_note`] for a caller that continues after a failure.
-    pub async fn share<T>(&self, notes: &NoteMap<T>, name: &str, value: Option<T>)
-    where
-        T: Clone + PartialEq + Send + Sync + serde::Serialize + serde::de::DeserializeOwned,
-    {
-        if let Err(error) = self.store_note(notes, name, value).await {
-            tracing::debug!(name, %error, "a note for the other workers could not be stored, will retry");
         }
     }
 

@@ -112,7 +112,7 @@ impl TopicClaims {
 
     /// All claims up to the end of the status topic, which the replay may not have reached.
     pub(crate) async fn logged(&self) -> Result<Vec<TopicClaim>> {
-        Ok(self.statuses.read_notes().await?.topic_claims.select(|_| true))
+        Ok(self.statuses.notes.read_topic().await?.topic_claims.select(|_| true))
     }
 
     /// Stores the claims that have changed.
@@ -153,7 +153,7 @@ impl TopicClaims {
 
         for batch in changes.chunks(BATCH) {
             let records = batch.iter().map(|(key, claim)| notes.prepare(key, claim.as_ref())).collect();
-            self.statuses.write_notes(records).await?;
+            self.statuses.notes.write(records).await?;
             for (key, claim) in batch {
                 notes.put(key, claim.clone());
             }

@@ -7,8 +7,8 @@ pub use bus::MemoryBus;
 pub use worker::{FakeWorker, MAX_HANGING, registry};
 
 use super::{
-    herder::{Assignment, Placement, Plan, Workload},
-    store::{OwnerCheck, WriteLease},
+    herder::{Assignment, Placement, Plan, View, Workload},
+    store::{OwnerCheck, StatusStore, WriteLease},
     validate::Converters,
     worker::{RestartPolicy, WorkerOptions},
 };
@@ -16,6 +16,11 @@ use levada_bus::BusError;
 use levada_connector_api::ConfigDef;
 use levada_env::time::Duration;
 use std::sync::Arc;
+
+/// The statuses behind a view, so that a test can write one as a task would.
+pub fn statuses(view: &View) -> &StatusStore {
+    &view.statuses
+}
 
 /// Knows `StringConverter` and `JsonConverter`.
 pub struct FakeConverters;

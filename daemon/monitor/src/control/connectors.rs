@@ -196,7 +196,7 @@ impl Connectors {
         ids.retain(|known| known != id);
         ids.extend(is_dismissed.then(|| id.to_owned()));
         ids.drain(..ids.len().saturating_sub(MAX_DISMISSALS));
-        view.statuses.write_notes(vec![view.statuses.notes.dismissals.set(name, Some(ids))]).await?;
+        view.notes.write(vec![view.notes.dismissals.set(name, Some(ids))]).await?;
         view.events.add(name, "request", None, format!("{id} {}", if is_dismissed { "dismissed" } else { "restored" }));
         Ok(())
     }
@@ -209,12 +209,12 @@ impl Connectors {
         self.monitor.forget(name);
 
         // A source's reviews last as long as its offsets.
-        let mut records = view.statuses.notes.remove_connector(name);
+        let mut records = view.notes.remove_connector(name);
         if is_sink {
-            records.extend(view.statuses.reviews.remove(name));
+            records.extend(view.notes.reviews.remove(name));
         }
         if !records.is_empty()
-            && let Err(error) = view.statuses.write_notes(records).await
+            && let Err(error) = view.notes.write(records).await
         {
             tracing::warn!(connector = name, %error, "its findings could not be removed from the status topic");
         }

@@ -28,15 +28,15 @@ pub struct DeletedConnectors<'a>(pub &'a HerderHandle);
 impl DeletedConnectors<'_> {
     /// The notes by name. A connector of that name may exist again.
     pub fn remains(&self) -> BTreeMap<String, Remains> {
-        self.0.view.statuses.notes.remains.all()
+        self.0.view.notes.remains.all()
     }
 
     /// Stores a note, or removes it if it is empty.
     pub async fn note(&self, name: &str, remains: Remains) -> Result<(), HerderError> {
-        let statuses = &self.0.view.statuses;
+        let notes = &self.0.view.notes;
         let remains = Some(remains).filter(|remains| *remains != Remains::default());
-        if let Some(record) = statuses.notes.remains.change(name, remains) {
-            statuses.write_notes(vec![record]).await?;
+        if let Some(record) = notes.remains.change(name, remains) {
+            notes.write(vec![record]).await?;
         }
         Ok(())
     }
@@ -92,8 +92,8 @@ pub(super) async fn note_reset(view: &View, name: &str, has_offsets: bool) -> Re
 /// Notes the tables in a source's offsets before those are removed. Their files stay, so its successor must truncate
 /// them, and their views must allow for earlier types.
 pub(super) async fn note_former_tables(herder: &HerderHandle, name: &str) -> Result<(), HerderError> {
-    let statuses = &herder.view.statuses;
-    let mut tables = statuses.notes.former_tables.get(name).unwrap_or_default();
+    let notes = &herder.view.notes;
+    let mut tables = notes.former_tables.get(name).unwrap_or_default();
 
     for (partition, offset) in herder.offset_store.all(name).await? {
         let Some(TableRecord { topic, .. }) = TableRecord::parse(&partition, &offset) else { continue };
@@ -108,7 +108,7 @@ pub(super) async fn note_former_tables(herder: &HerderHandle, name: &str) -> Res
     }
 
     if !tables.is_empty() {
-        statuses.write_notes(vec![statuses.notes.former_tables.set(name, Some(tables))]).await?;
+        notes.write(vec![notes.former_tables.set(name, Some(tables))]).await?;
     }
     Ok(())
 }
@@ -125,12 +125,10 @@ pub(super) async fn inherited_offsets(herder: &HerderHandle, name: &str, saved: 
 
 pub(super) async fn note_inheritance(view: &View, name: &str, offsets: usize) {
     if offsets > 0 {
-        let _ =
-            time::timeout(TIMEOUT, view.statuses.share(&view.statuses.notes.inherited_offsets, name, Some(offsets)))
-                .await;
+        let _ = time::timeout(TIMEOUT, view.notes.share(&view.notes.inherited_offsets, name, Some(offsets))).await;
     }
 }
 
 pub(super) async fn forget_inheritance(view: &View, name: &str) {
-    view.statuses.share(&view.statuses.notes.inherited_offsets, name, None).await;
+    view.notes.share(&view.notes.inherited_offsets, name, None).await;
 }

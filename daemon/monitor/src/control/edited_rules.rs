@@ -56,18 +56,18 @@ impl<'a> EditedRules<'a> {
 
         let Ok(stored) = self.view.config_of(self.connector) else { return };
         let remaining = note_of(hiding::in_force(&noted, &stored));
-        self.view.statuses.share(&self.view.statuses.notes.edited_rules, self.connector, remaining).await;
+        self.view.notes.share(&self.view.notes.edited_rules, self.connector, remaining).await;
     }
 
     fn noted(&self) -> Vec<Rule> {
-        let note = self.view.statuses.notes.edited_rules.get(self.connector).unwrap_or_default();
+        let note = self.view.notes.edited_rules.get(self.connector).unwrap_or_default();
         note.into_iter().map(|(key, pattern)| Rule { key, pattern }).collect()
     }
 
     async fn write(&self, rules: Vec<Rule>) -> Result<(), HerderError> {
-        let statuses = &self.view.statuses;
-        let record = statuses.notes.edited_rules.set(self.connector, note_of(rules));
-        Ok(statuses.write_notes(vec![record]).await?)
+        let notes = &self.view.notes;
+        let record = notes.edited_rules.set(self.connector, note_of(rules));
+        Ok(notes.write(vec![record]).await?)
     }
 }
 

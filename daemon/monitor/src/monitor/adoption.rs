@@ -50,7 +50,7 @@ pub(super) fn configuration(monitor: &Monitor, name: &str) -> Configuration {
         return Configuration::Changing;
     }
 
-    let has_failed = view.statuses.read(|all| all.connector(name).is_some_and(|own| own.state == State::Failed));
+    let has_failed = view.instance_status(name).is_some_and(|own| own.state == State::Failed);
     if slowest == Some(Adoption::Unknown) || (has_failed && tasks > 0) {
         return Configuration::Unknown;
     }
@@ -78,7 +78,7 @@ fn remote_adoption(view: &View, id: &TaskId, mark: &ConfigMark) -> Adoption {
     let is_settled = |status: &Status| matches!(status.state, State::Running | State::Stopped | State::Failed);
     let Some(status) = status_of(view, id).filter(is_settled) else { return Adoption::Pending };
 
-    let note = view.statuses.notes.tasks.get(&id.to_string()).filter(|note| note.worker_id == status.worker_id);
+    let note = view.notes.tasks.get(&id.to_string()).filter(|note| note.worker_id == status.worker_id);
     let Some(run) = note.and_then(|note| note.run) else { return Adoption::Unknown };
 
     // The note and the status are separate records, and either may arrive first.
@@ -92,10 +92,10 @@ fn remote_adoption(view: &View, id: &TaskId, mark: &ConfigMark) -> Adoption {
 fn status_of(view: &View, id: &TaskId) -> Option<Status> {
     let name = &*id.connector;
     if !has_tasks(view, name) {
-        return view.statuses.read(|all| all.connector(name).cloned());
+        return view.instance_status(name);
     }
 
-    view.statuses.read(|all| all.tasks(name).find(|(number, _)| *number == id.task).map(|(_, own)| own.clone()))
+    view.task_status(id)
 }
 
 fn has_tasks(view: &View, name: &str) -> bool {
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(owner.monitor.configuration("c"), Configuration::Changing);
 
         // An older worker writes a status, and no note.
-        owner.view().statuses.put(StatusKey::Task("c".into(), 1), State::Running, None, None);
+        levada_connect::testing::statuses(owner.view()).put(StatusKey::Task("c".into(), 1), State::Running, None, None);
 
         eventually(|| owner.monitor.configuration("c") == Configuration::Unknown).await;
     }

@@ -47,14 +47,14 @@ impl Copies {
 
 /// What the owners of its sources say about a change log.
 pub(super) fn log_reports(view: &View, sink: &str) -> Vec<Diagnostic> {
-    let of_sources = view.statuses.notes.log_reports.all().into_iter().filter(|(source, _)| view.contains(source));
+    let of_sources = view.notes.log_reports.all().into_iter().filter(|(source, _)| view.contains(source));
     of_sources.filter_map(|(_, mut by_sink)| by_sink.remove(sink)).flatten().collect()
 }
 
 /// The reports on a sink's copies of changed tables.
 fn outdated_copies(view: &View, sink: &str) -> Vec<Report> {
     let mut reports = Vec::new();
-    for (source, by_sink) in view.statuses.notes.outdated.all().iter().filter(|(source, _)| view.contains(source)) {
+    for (source, by_sink) in view.notes.outdated.all().iter().filter(|(source, _)| view.contains(source)) {
         for copy in by_sink.get(sink).into_iter().flatten() {
             reports.push(Reporter::Source(source).report(CauseKind::TableChanged.of(copy.diagnostic(source, sink))));
         }
@@ -65,7 +65,7 @@ fn outdated_copies(view: &View, sink: &str) -> Vec<Report> {
 /// The reports on the tables of a change log.
 fn incomplete_logs(view: &View, connector: &str) -> Vec<Report> {
     let mut reports = Vec::new();
-    for (source, mut by_sink) in view.statuses.notes.log_reports.all() {
+    for (source, mut by_sink) in view.notes.log_reports.all() {
         if !view.contains(&source) {
             continue;
         }
@@ -83,7 +83,7 @@ fn incomplete_logs(view: &View, connector: &str) -> Vec<Report> {
 
 /// The reports on a sink's copies that are not known to be current.
 fn overdue_copies(view: &View, sink: &str) -> Vec<Report> {
-    let overdue = view.statuses.notes.overdue.all().into_values().filter_map(|mut by_sink| by_sink.remove(sink));
+    let overdue = view.notes.overdue.all().into_values().filter_map(|mut by_sink| by_sink.remove(sink));
     overdue.flatten().map(|report| Report::of_connector(CauseKind::NotCurrent.of(report))).collect()
 }
 
@@ -104,8 +104,8 @@ mod tests {
         runs(&handle, "c", 1).await;
 
         let overdue = [("c".to_owned(), vec![Diagnostic::degraded("overdue")])];
-        let statuses = &handle.view().statuses;
-        statuses.share(&statuses.notes.overdue, "source", Some(overdue.into())).await;
+        let notes = &handle.view().notes;
+        notes.share(&notes.overdue, "source", Some(overdue.into())).await;
         eventually(|| handle.monitor.shown_health("c").state == HealthState::Degraded).await;
 
         handle.pause("c").await.unwrap();

@@ -4,7 +4,6 @@ use super::{evidence::Evidence, state::Monitor};
 use crate::facts::RunState;
 use levada_connect::{
     cause::CauseKind,
-    gaps::Gaps,
     herder::View,
     kinds::SIGNAL_LOST,
     reports::Reporter,
@@ -50,7 +49,7 @@ pub(super) fn observe(
     // Each lock is released before the next one is taken.
     let configured_tasks = view.config.read().connector(name).map_or(0, |entry| entry.tasks.len());
     let is_source = view.config.read().config(name).is_some_and(Writer::is_source);
-    let gaps = view.statuses.read(|all| Gaps::of(all, name));
+    let gaps = view.gaps(name);
     let dismissals = view.dismissals(name);
 
     let is_pending =
@@ -90,7 +89,7 @@ fn remote_tasks(
     local: &[(usize, TaskHealth)],
 ) -> Vec<TaskNote> {
     let shared = |task: usize, status: &Status| {
-        let note = view.statuses.notes.tasks.get(&TaskId { connector: name.into(), task }.to_string())?;
+        let note = view.notes.tasks.get(&TaskId { connector: name.into(), task }.to_string())?;
         let is_current = matches!(status.state, State::Running | State::Paused) && status.worker_id == note.worker_id;
         (is_current && local.iter().all(|(number, _)| *number != task)).then_some(note)
     };
@@ -211,7 +210,7 @@ mod tests {
         start_reporting(&handle, Vec::new()).await;
         let gap = Diagnostic::degraded("rows are missing").with_kind(DiagnosticKind::GAP).with_topic("t");
 
-        handle.view().statuses.put_gap("c", &gap);
+        handle.view().reports.put("c", &gap);
         assert_eq!(handle.monitor.facts("c").with_condition(TableCondition::Damaged).count(), 1);
         assert_eq!(handle.monitor.facts("c").losses.len(), 1);
 

@@ -41,10 +41,10 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
 
             let columns = if is_needed { of_source(&monitor, source, &migrated.unrouted) } else { BTreeMap::new() };
             let note = (!columns.is_empty()).then_some(columns);
-            view.statuses.share(&view.statuses.notes.former_columns, source, note).await;
+            view.notes.share(&view.notes.former_columns, source, note).await;
 
             let note = (!migrated.renames.is_empty()).then(|| migrated.renames.clone());
-            view.statuses.share(&view.statuses.notes.renames, source, note).await;
+            view.notes.share(&view.notes.renames, source, note).await;
             sources.insert(source.clone(), migrated);
         }
 
@@ -107,7 +107,7 @@ fn of_source(monitor: &Monitor, source: &str, records: &[TableRecord]) -> BTreeM
     let mut bytes = 0;
 
     for record in records {
-        let names = of_table(record, &monitor.view().statuses.reviews.get(source, source, &record.table));
+        let names = of_table(record, &monitor.view().notes.reviews.get(source, source, &record.table));
         bytes += note_bytes(names.iter().chain([&record.topic]));
         if !names.is_empty() && bytes <= MAX_NOTE_BYTES {
             columns.insert(record.topic.clone(), names);

@@ -16,7 +16,7 @@ const PROFILE_POLL: Duration = Duration::from_millis(10);
 
 /// Publishes scans until the future is dropped.
 pub async fn scan_local_paths(monitor: &Monitor, scans: &watch::Sender<PathScan>) {
-    let statuses = &monitor.view().statuses;
+    let notes = &monitor.view().notes;
     let mut configs = monitor.view().config_changed.subscribe();
     let mut workloads = monitor.view().workload.subscribe();
     monitor.view().wait_ready().await;
@@ -27,7 +27,7 @@ pub async fn scan_local_paths(monitor: &Monitor, scans: &watch::Sender<PathScan>
 
         let mut homes = Vec::new();
         for (name, place, exists) in locate(monitor, &scan.connectors).await {
-            let is_excluded = statuses.notes.homes.get(&name).is_some_and(|home| home.excludes(&place));
+            let is_excluded = notes.homes.get(&name).is_some_and(|home| home.excludes(&place));
             scan.paths.insert(name.clone(), LocalPath { storage: place.storage.clone(), exists, is_excluded });
             if exists && !is_excluded && monitor.view().workload().share(&name).has_instance() {
                 homes.push((name, place));
@@ -38,7 +38,7 @@ pub async fn scan_local_paths(monitor: &Monitor, scans: &watch::Sender<PathScan>
         scans.send_replace(scan);
 
         for (name, place) in homes {
-            statuses.share(&statuses.notes.homes, &name, Some(place)).await;
+            notes.share(&notes.homes, &name, Some(place)).await;
         }
 
         tokio::select! {
@@ -53,13 +53,13 @@ pub async fn scan_local_paths(monitor: &Monitor, scans: &watch::Sender<PathScan>
 pub(crate) async fn sees_local_files(monitor: &Monitor, name: &str) -> bool {
     let Some((_, place, exists)) = locate(monitor, &[name.to_owned()]).await.pop() else { return false };
 
-    exists && monitor.view().statuses.notes.homes.get(name).is_none_or(|home| !home.excludes(&place))
+    exists && monitor.view().notes.homes.get(name).is_none_or(|home| !home.excludes(&place))
 }
 
 /// The other worker that writes a change log without a home. A worker of an earlier release records none, so the
 /// task would leave its files when that worker stops for its upgrade.
 fn unrecorded_writer(monitor: &Monitor, name: &str) -> Option<String> {
-    if !monitor.profiles.is_change_log(name) || monitor.view().statuses.notes.homes.get(name).is_some() {
+    if !monitor.profiles.is_change_log(name) || monitor.view().notes.homes.get(name).is_some() {
         return None;
     }
 

@@ -90,8 +90,7 @@ pub(crate) async fn store_warnings(monitor: &Monitor, profile: &Profile, mut war
     // Only a running task knows whether a problem of its server blocks records.
     let warnings: Vec<_> =
         warnings.into_iter().take(MAX_WARNINGS).map(|warning| warning.with_severity(Severity::Note)).collect();
-    let record =
-        monitor.view().statuses.notes.warnings.change(&profile.name, (!warnings.is_empty()).then_some(warnings));
+    let record = monitor.view().notes.warnings.change(&profile.name, (!warnings.is_empty()).then_some(warnings));
 
     monitor.profiles.refresh(&profile.name);
     recheck(monitor, &monitor.profiles.with_dependents(&profile.name));
@@ -115,9 +114,7 @@ fn recheck(monitor: &Monitor, names: &BTreeSet<String>) {
 }
 
 pub(crate) async fn write_findings(view: &View, name: &str, records: Vec<levada_bus::WriteRecord>) {
-    if !records.is_empty()
-        && !matches!(time::timeout(STORE_TIMEOUT, view.statuses.write_notes(records)).await, Ok(Ok(())))
-    {
+    if !records.is_empty() && !matches!(time::timeout(STORE_TIMEOUT, view.notes.write(records)).await, Ok(Ok(()))) {
         tracing::warn!(connector = name, "its findings could not be written to the status topic");
     }
 }
@@ -205,7 +202,7 @@ async fn follow_servers(monitor: Arc<Monitor>) {
             if let Ok(warnings) = advice(&monitor, &profile.stored).await {
                 store_warnings(&monitor, &profile, warnings).await;
             }
-            let (dismissed, warnings) = (view.dismissals(name), view.statuses.notes.warnings.get(name));
+            let (dismissed, warnings) = (view.dismissals(name), view.notes.warnings.get(name));
             let is_open = warnings.iter().flatten().any(|one| one.has_impact() && !dismissed.contains(&one.id()));
             *due =
                 began + (began.elapsed() * PAUSE_FACTOR).max(if is_open { RECHECK_INTERVAL } else { ADVICE_INTERVAL });

@@ -101,7 +101,7 @@ async fn publish(monitor: &Monitor, sink: &str, bus: &dyn Bus, consumer: &Consum
     let is_paused_log = facts.run == RunState::Paused && monitor.profiles.is_change_log(sink);
     if stops_tables || (is_paused_log && found.from_start) {
         for lost in gaps::never_consumed(&previous.partitions, &found.partitions) {
-            view.statuses.put_lost(sink, &lost);
+            view.reports.put_lost(sink, &lost);
         }
     }
 

@@ -41,7 +41,7 @@ impl Profiles {
     /// An immutable snapshot, with all topics that the connectors have used so far.
     pub(crate) fn topology(&self) -> Arc<Topology> {
         let mut topology = self.topology.lock();
-        for name in self.view().statuses.take_topic_changes() {
+        for name in self.view().take_topic_changes() {
             Arc::make_mut(&mut topology).set_used(&name, self.view().topics(&name));
             self.refresh_in(&mut topology, &name);
         }
@@ -78,7 +78,7 @@ impl Profiles {
     /// A profile with the current warnings and topics of its connector.
     pub(crate) fn observe(&self, profile: &Arc<Profile>) -> End {
         let name = &profile.name;
-        let notes = &self.view().statuses.notes;
+        let notes = &self.view().notes;
 
         let mut end = End::new(Arc::clone(profile), notes.warnings.get(name).unwrap_or_default());
         end.warnings.extend(notes.inherited_offsets.get(name).map(|_| pipeline::old_offsets(name)));
@@ -262,7 +262,7 @@ impl Profiles {
                 .tables
                 .select(&source.name, |record| !record.is_gone && read.contains(&record.topic));
             for report in pipeline::earlier_files(&source.name, &tables, self.view().events.clock.wall_ms()) {
-                self.view().statuses.put_gap(&sink.name, &report);
+                self.view().reports.put(&sink.name, &report);
             }
         }
     }
@@ -284,7 +284,7 @@ impl Profiles {
                 {
                     // Each source's tables are written again separately.
                     let occurrence = format!("{} {source}", self.view().events.clock.wall_ms());
-                    self.view().statuses.put_gap(sink, &report.with_occurrence(occurrence));
+                    self.view().reports.put(sink, &report.with_occurrence(occurrence));
                 }
             }
         }

@@ -31,7 +31,7 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
     let view = monitor.view();
     view.wait_ready().await;
     view.wait_for_workload(|workload| !workload.is_alone()).await;
-    let (notes, mut written) = (&view.statuses.notes.tasks, BTreeMap::<String, Instant>::new());
+    let (notes, mut written) = (&view.notes.tasks, BTreeMap::<String, Instant>::new());
     loop {
         time::sleep(TICK).await;
         written.retain(|_, at| at.elapsed() < REFRESH);
@@ -49,7 +49,7 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
             let note = note(&monitor, &id);
             let known = obsolete.remove(&key).filter(|_| written.contains_key(&key));
             if !known.is_some_and(|known| known.has_same_subjects(&note)) {
-                view.statuses.share(notes, &key, Some(note)).await;
+                view.notes.share(notes, &key, Some(note)).await;
                 written.insert(key, Instant::now());
             }
         }
@@ -57,8 +57,8 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
         let key = |(connector, task): (String, usize)| TaskId { connector: connector.into(), task }.to_string();
         let configured: BTreeSet<_> = configured.into_iter().map(key).collect();
         for (key, note) in obsolete {
-            if note.worker_id == view.statuses.worker_id() || (workload.is_first() && !configured.contains(&key)) {
-                view.statuses.share(notes, &key, None).await;
+            if note.worker_id == view.worker_id() || (workload.is_first() && !configured.contains(&key)) {
+                view.notes.share(notes, &key, None).await;
             }
         }
     }
@@ -91,7 +91,7 @@ fn note(monitor: &Monitor, id: &TaskId) -> TaskNote {
 
     let KnownState { state, is_partial } = fitted(task.map(|task| task.state()).unwrap_or_default());
     let run = TaskRun { state, is_partial, adopted, has_failed: adoption::has_failed(view, id) };
-    TaskNote { worker_id: view.statuses.worker_id().to_owned(), problems, run: Some(run) }
+    TaskNote { worker_id: view.worker_id().to_owned(), problems, run: Some(run) }
 }
 
 /// Drops reasons, and then faults, until a state fits its note.

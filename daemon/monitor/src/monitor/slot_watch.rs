@@ -170,7 +170,7 @@ async fn poll_slots(monitor: &Monitor, kept: &mut KeptSlots, watches: &mut BTree
         let kind = kept.of(view, &name);
         let facts = kind.map(|_| monitor.facts(&name)).filter(|facts| !facts.is_working());
         let (Some(kind), Some(facts)) = (kind, facts) else {
-            write_findings(monitor.view(), &name, Vec::from_iter(view.statuses.notes.slots.change(&name, None))).await;
+            write_findings(monitor.view(), &name, Vec::from_iter(view.notes.slots.change(&name, None))).await;
             continue;
         };
 
@@ -222,8 +222,7 @@ async fn publish_slots(monitor: &Monitor, watches: &BTreeMap<String, Watch>) {
             finding.remedies.push(Remedy::levada("To let it stream, run", "connectors resume", &[name], &[]));
         }
 
-        write_findings(monitor.view(), name, Vec::from_iter(monitor.view().statuses.notes.slots.change(name, finding)))
-            .await;
+        write_findings(monitor.view(), name, Vec::from_iter(monitor.view().notes.slots.change(name, finding))).await;
     }
 }
 

@@ -161,7 +161,7 @@ impl Monitor {
 
     /// What the verifications of a sink have found, on any worker.
     pub(crate) fn last_verification(&self, name: &str) -> Option<levada_connect::store::LastVerification> {
-        self.view().statuses.notes.results.get(name)
+        self.view().notes.results.get(name)
     }
 
     /// A sink's run on this worker: the one with this id, or the latest.

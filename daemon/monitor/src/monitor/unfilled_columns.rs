@@ -9,17 +9,17 @@ use levada_telemetry::secrets;
 
 /// Compares what this worker's sinks leave unfilled with the renames that the sources' workers have published.
 pub(super) fn check(monitor: &Monitor) {
-    let statuses = &monitor.view().statuses;
-    let sinks = statuses.unfilled.sinks();
+    let view = monitor.view();
+    let sinks = view.notes.unfilled.sinks();
     if sinks.is_empty() {
         return;
     }
 
-    let published = statuses.notes.renames.all();
+    let published = view.notes.renames.all();
     let cluster = |name: &str| monitor.profiles.get(name).and_then(|profile| profile.cluster.clone());
     for sink in sinks {
         if !monitor.view().contains(&sink) {
-            statuses.unfilled.retain(&sink, |_| false);
+            view.notes.unfilled.retain(&sink, |_| false);
             continue;
         }
 
@@ -27,7 +27,7 @@ pub(super) fn check(monitor: &Monitor) {
         let sources: Vec<_> = published.iter().filter(|(source, _)| cluster(source) == cluster(&sink)).collect();
 
         let mut reports = Vec::new();
-        statuses.unfilled.retain(&sink, |found| {
+        view.notes.unfilled.retain(&sink, |found| {
             let count = reports.len();
             let renames = sources.iter().filter_map(|(_, topics)| topics.get(&found.topic)).flatten();
             let causes = renames.filter(|(former, present)| found.unfilled.is_caused_by(former, present));
@@ -36,7 +36,7 @@ pub(super) fn check(monitor: &Monitor) {
         });
 
         for report in reports {
-            statuses.put_gap(&sink, &report);
+            view.reports.put(&sink, &report);
         }
     }
 }

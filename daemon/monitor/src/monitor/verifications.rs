@@ -114,7 +114,7 @@ pub fn schedule_verifications(monitor: &Arc<Monitor>, schemas: BuiltinRegistry) 
                 let interval = view.setting(&name, INTERVAL_KEY).and_then(|text| text.trim().parse::<i64>().ok());
                 let Some(interval) = interval.filter(|interval| *interval > 0) else { continue };
                 let cancelled = monitor.verification(&name, None).and_then(|run| run.report().finished_ms);
-                let last = view.statuses.notes.results.get(&name).map(|last| last.finished_ms).max(cancelled);
+                let last = view.notes.results.get(&name).map(|last| last.finished_ms).max(cancelled);
                 let is_due = now - last.unwrap_or(*first_seen.entry(name.clone()).or_insert(now)) >= interval;
                 if is_due
                     && view.target_state(&name) == Some(TargetState::Started)
@@ -160,15 +160,17 @@ fn finish(services: &Services, control: &Control, outcome: Result<Compared, Conn
             .chain(table.repair.as_mut().map(|repair| &mut repair.reason));
         reasons.chain([&mut table.reason]).for_each(mask);
     }
-    let (sink, statuses, request) = (&report.connector, &services.monitor.view().statuses, &control.request);
+    let sink = &report.connector;
+    let notes = &services.monitor.view().notes;
+    let request = &control.request;
     let omits_sources = request.source.is_some() && services.monitor.profiles.known_sources(sink).len() > 1;
     let omitted = Omissions { tables: omits_sources || !request.tables.is_empty(), columns: &request.ignore_columns };
 
     if control.is_cancelled() {
         report.state = State::Cancelled;
     } else if is_compared || !omitted.any() {
-        let last = verdicts::updated(statuses.notes.results.get(sink), &report, omitted);
-        let stored = statuses.write_notes(vec![statuses.notes.results.set(sink, Some(last))]);
+        let last = verdicts::updated(notes.results.get(sink), &report, omitted);
+        let stored = notes.write(vec![notes.results.set(sink, Some(last))]);
         if let Err(error) = block_on(&services.schemas.runtime, stored) {
             tracing::warn!(connector = sink, %error, "the result of a verification could not be stored");
         }
@@ -184,7 +186,7 @@ fn finish(services: &Services, control: &Control, outcome: Result<Compared, Conn
 /// Passes the requests of other workers' verifications to the tasks here, until the future is dropped.
 pub(super) async fn serve_requests(monitor: Arc<Monitor>) {
     let view = monitor.view();
-    let mut requests = view.statuses.notes.requests.subscribe();
+    let mut requests = view.notes.requests.subscribe();
     loop {
         match requests.recv().await {
             Ok(request) => _ = deliver(view, &request),

@@ -4,7 +4,7 @@ use super::{applications::writer_of, remedies::confirm_truncation, reviews::Cove
 use crate::facts::RunState;
 use levada_bus::{Bus, ConsumerOptions, GroupPosition, PartitionRecords};
 use levada_connect::{
-    gaps::{Gaps, Verified},
+    gaps::Verified,
     herder::View,
     plugin::{Plugin, Registry},
     preset,
@@ -77,7 +77,7 @@ impl Services {
     pub(crate) fn verify(&self, name: &str, control: &Arc<Control>) -> Result<Compared> {
         let (registry, unregistered) = (self.monitor.view().registry(), Unregistered::default());
         let (plugins, sink) = (PluginStages::for_request(&registry), self.connector(name, &registry)?);
-        if self.monitor.view().statuses.notes.cutover_checks.get(name).is_some_and(|check| check.is_done)
+        if self.monitor.view().notes.cutover_checks.get(name).is_some_and(|check| check.is_done)
             || self.monitor.facts(name).is_retired()
         {
             return Err(unusable("a cutover has retired the sink, so its target is no longer a copy"));
@@ -134,8 +134,9 @@ impl Services {
         });
         let written = sources.iter().flat_map(|source| source.topics.clone());
         let topics: Vec<_> = written.filter(|topic| !host.has_other_source(topic)).collect();
-        let (statuses, request) = (&self.monitor.view().statuses, &control.request);
-        let before = statuses.read(|all| Gaps::of(all, name));
+        let view = self.monitor.view();
+        let request = &control.request;
+        let before = view.gaps(name);
         let tables =
             levada_verify::run(&host, sources, self.stages(&host.sink.config, &plugins, &unregistered)?, control)?;
         if request.ignore_columns.is_empty() && !control.is_cancelled() {
@@ -145,8 +146,8 @@ impl Services {
                 topics: &topics,
                 is_complete: request.tables.is_empty(),
             };
-            for key in statuses.read(|all| Gaps::of(all, name)).repaired(name, &before, &verified) {
-                statuses.remove(key);
+            for key in view.gaps(name).repaired(name, &before, &verified) {
+                view.reports.end(key);
             }
         }
         Ok(Compared { tables, baselines })
@@ -285,7 +286,7 @@ impl Worker<'_> {
         let is_elsewhere = deliver(view, &request) < view.describe(connector).map_or(0, |found| found.tasks);
         if is_elsewhere
             && !view.workload().is_alone()
-            && let Err(error) = self.call(view.statuses.write_notes(request.records()))
+            && let Err(error) = self.call(view.notes.write(request.records()))
         {
             tracing::debug!(connector, %error, "a request to tasks on other workers could not be written");
         }

@@ -103,7 +103,7 @@ impl Executor {
                 Command::StoreReviews { connector, reviews } => host.store_reviews(&connector, source, reviews).await,
                 Command::StoreRepairs(repairs) => host.store_log_repairs(source, repairs).await,
                 Command::AddGap { sink, gap } => {
-                    host.statuses().put_gap(&sink, &gap);
+                    host.view().reports.put(&sink, &gap);
                     self.with_unwritten_gaps.lock().insert(source.to_owned());
                 }
                 Command::AddLostHistory { sink, topic, occurrence } => {
@@ -133,7 +133,7 @@ impl Executor {
             return true;
         }
 
-        if time::timeout(TIMEOUT, self.host.statuses().flush()).await.is_err() {
+        if time::timeout(TIMEOUT, self.host.view().flush_reports()).await.is_err() {
             tracing::warn!(connector = source, "the gaps of its sinks are not stored yet, so its reports stay open");
             return false;
         }
@@ -143,15 +143,15 @@ impl Executor {
 
     /// Shows the changed tables on this worker, and what they mean for the sinks on all workers (invariant 11).
     async fn publish(&self, source: &str, Publication { tables, outdated, logs }: Publication) {
-        let statuses = self.host.statuses();
+        let notes = &self.host.view().notes;
 
         if let Some(logs) = logs {
-            statuses.share(&statuses.notes.log_reports, source, (!logs.is_empty()).then_some(logs)).await;
+            notes.share(&notes.log_reports, source, (!logs.is_empty()).then_some(logs)).await;
         }
 
         self.host.show_tables(source, tables);
         if let Some(outdated) = outdated {
-            statuses.share(&statuses.notes.outdated, source, (!outdated.is_empty()).then_some(outdated)).await;
+            notes.share(&notes.outdated, source, (!outdated.is_empty()).then_some(outdated)).await;
         }
     }
 
@@ -272,7 +272,7 @@ pub(super) mod tests {
         let loss = Command::AddLostHistory { sink: "lake".to_owned(), topic: None, occurrence: "1".to_owned() };
         let reviews = vec![("t".to_owned(), Review::settled(1))];
         let review = Command::StoreReviews { connector: "shop".to_owned(), reviews };
-        let is_reviewed = || !executor.host.statuses().reviews.of("shop", "shop").is_empty();
+        let is_reviewed = || !executor.host.view().notes.reviews.of("shop", "shop").is_empty();
 
         bus.reject_writes(true);
         executor.execute("shop", vec![loss]).await;

@@ -60,7 +60,7 @@ impl Sinks {
         }
         let of_source = |(sink, own): &(Sink, Option<Arc<Profile>>)| {
             let mut sink = Sink { role: role(own.as_deref(), profile.as_deref()), ..sink.clone() };
-            sink.connector.reviews = host.statuses().reviews.of(&sink.connector.name, name);
+            sink.connector.reviews = host.view().notes.reviews.of(&sink.connector.name, name);
             sink
         };
         let sinks = self.described.iter().map(of_source).collect();
@@ -130,7 +130,7 @@ fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
         gap: host.progress(name).and_then(|(_, progress)| StreamGap::of(&progress)),
         dismissals: host.view().dismissals(name),
         connector: Connector {
-            reviews: host.statuses().reviews.of(name, name),
+            reviews: host.view().notes.reviews.of(name, name),
             ..connector(host, name, profile, facts)
         },
     }

@@ -29,7 +29,7 @@ struct Sampler {
 /// Runs until the future is dropped.
 pub(super) async fn run(host: RepairHost) {
     let view = host.view();
-    let statuses = host.statuses();
+    let notes = &host.view().notes;
     view.wait_ready().await;
 
     let mut samplers = BTreeMap::<String, Sampler>::new();
@@ -50,14 +50,14 @@ pub(super) async fn run(host: RepairHost) {
             sampler.publish(&host, &source).await;
         }
 
-        let overdue = &statuses.notes.overdue;
+        let overdue = &notes.overdue;
         for gone in overdue
             .all()
             .keys()
             .filter(|source| !host.monitor.profiles.reports_freshness(source) && view.workload().is_first())
         {
-            statuses.share(&statuses.notes.waiting, gone, None).await;
-            statuses.share(overdue, gone, None).await;
+            notes.share(&notes.waiting, gone, None).await;
+            notes.share(overdue, gone, None).await;
         }
         time::sleep(TICK).await;
     }
@@ -112,12 +112,12 @@ impl Sampler {
 
     /// Shows the overdue copies on all workers. An earlier worker's report stays until this one has observed that sink.
     async fn publish(&self, host: &RepairHost, source: &str) {
-        let statuses = host.statuses();
+        let notes = &host.view().notes;
 
-        let note = &statuses.notes.overdue;
+        let note = &notes.overdue;
         let mut reports = note.get(source).unwrap_or_default();
         reports.retain(|sink, _| self.waiting.contains_key(sink));
-        let mut waiting = statuses.notes.waiting.get(source).unwrap_or_default();
+        let mut waiting = notes.waiting.get(source).unwrap_or_default();
         for copies in host.monitor.ages(source).chunk_by(|one, other| one.sink == other.sink) {
             let sink = &copies[0].sink;
             // A known time is kept unless it has moved by more than the limit, so that the note is rarely written.
@@ -133,15 +133,15 @@ impl Sampler {
         }
         reports.retain(|_, reports| !reports.is_empty());
         waiting.retain(|sink, _| reports.contains_key(sink));
-        statuses.share(&statuses.notes.waiting, source, (!waiting.is_empty()).then_some(waiting)).await;
-        statuses.share(note, source, (!reports.is_empty()).then_some(reports)).await;
+        notes.share(&notes.waiting, source, (!waiting.is_empty()).then_some(waiting)).await;
+        notes.share(note, source, (!reports.is_empty()).then_some(reports)).await;
     }
 }
 
 /// Since when the copies that an earlier worker has reported have been waiting. They stay overdue whatever its clock has shown.
 fn inherited(host: &RepairHost, source: &str, sink: &str) -> BTreeMap<String, i64> {
     let limit_ms = host.monitor.max_age_ms(sink);
-    let tables = host.statuses().notes.waiting.get(source).and_then(|mut sinks| sinks.remove(sink)).unwrap_or_default();
+    let tables = host.view().notes.waiting.get(source).and_then(|mut sinks| sinks.remove(sink)).unwrap_or_default();
     let age = |since: i64| RealClock.wall_ms().saturating_sub(since).max(1_i64.saturating_add_unsigned(limit_ms));
     tables.into_iter().map(|(table, since)| (table, host.ages().now_ms().saturating_sub(age(since)))).collect()
 }

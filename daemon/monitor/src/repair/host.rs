@@ -7,10 +7,10 @@ use crate::{
 use levada_bus::{ConsumerOptions, GroupPosition};
 use levada_connect::{
     config_provider::partial::resolved,
-    gaps::{Gaps, lost_history, lost_stream},
+    gaps::{lost_history, lost_stream},
     herder::View,
     sink_task::SinkTaskOptions,
-    store::{OffsetStore, StatusKey, StatusStore, TaskRequest},
+    store::{OffsetStore, StatusKey, TaskRequest},
     task::TaskTimes,
 };
 use levada_connector_api::{Config, ConnectorError, Progress};
@@ -48,10 +48,6 @@ impl RepairHost {
 
     pub(super) fn view(&self) -> &View {
         self.monitor.view()
-    }
-
-    pub(super) fn statuses(&self) -> &StatusStore {
-        &self.view().statuses
     }
 
     pub(super) fn offsets(&self) -> &OffsetStore {
@@ -121,7 +117,8 @@ impl RepairHost {
 
     pub(super) fn gaps(&self, sink: &str) -> SinkGaps {
         let dismissals = self.view().dismissals(sink);
-        let (gaps, mut dismissed) = self.statuses().read(|all| (Gaps::of(all, sink), all.gaps(sink)));
+        let gaps = self.view().gaps(sink);
+        let mut dismissed = self.view().reports.of(sink);
         dismissed.retain(|gap| dismissals.contains(&gap.id()));
         let verified = self.monitor.last_verification(sink).unwrap_or_default();
 
@@ -138,16 +135,16 @@ impl RepairHost {
 
     /// Ends the gaps and verified differences with these ids. Skipped records leave a finding.
     pub(super) async fn close_gaps(&self, sink: &str, ids: &[String]) {
-        let statuses = self.statuses();
-        let (keys, findings) = statuses.read(|all| Gaps::of(all, sink)).refilled(sink, ids);
+        let view = self.view();
+        let (keys, findings) = view.gaps(sink).refilled(sink, ids);
 
         if self.keeps_history(sink) {
             for finding in &findings {
-                statuses.put_gap(sink, finding);
+                view.reports.put(sink, finding);
             }
         }
         for key in keys {
-            statuses.remove(key);
+            view.reports.end(key);
         }
 
         let verified = self.monitor.last_verification(sink).unwrap_or_default();
@@ -170,32 +167,32 @@ impl RepairHost {
             Some(topic) => lost_history(topic, occurrence),
             None => lost_stream(source, &occurrence),
         };
-        let is_stored = self.statuses().read(|all| all.gaps(sink)).contains(&finding);
+        let is_stored = self.view().reports.of(sink).contains(&finding);
 
         if self.keeps_history(sink) && !is_stored && !self.view().dismissals(sink).contains(&finding.id()) {
-            self.statuses().put_gap(sink, &finding);
+            self.view().reports.put(sink, &finding);
         }
     }
 
     /// The state of the repairs of a source's change logs. This worker's own is newer than the status topic's replay.
     pub(super) fn log_repairs(&self, source: &str) -> Option<LogRepairs> {
         let own = self.monitor.copies.log_repairs.lock().get(source).cloned();
-        own.or_else(|| self.statuses().notes.log_repairs.get(source))
+        own.or_else(|| self.view().notes.log_repairs.get(source))
     }
 
     pub(super) async fn store_log_repairs(&self, source: &str, repairs: LogRepairs) {
         self.monitor.copies.log_repairs.lock().insert(source.to_owned(), repairs.clone());
 
-        let statuses = self.statuses();
-        statuses.share(&statuses.notes.log_repairs, source, Some(repairs)).await;
+        let notes = &self.view().notes;
+        notes.share(&notes.log_repairs, source, Some(repairs)).await;
     }
 
     pub(super) async fn forget_verdicts(&self, sink: &str, tables: &[String]) {
         let Some(mut last) = self.monitor.last_verification(sink) else { return };
         last.forget(tables);
 
-        let statuses = self.statuses();
-        statuses.share(&statuses.notes.results, sink, Some(last)).await;
+        let notes = &self.view().notes;
+        notes.share(&notes.results, sink, Some(last)).await;
     }
 
     /// Stores a connector's reviews of a source's tables.

@@ -128,8 +128,8 @@ impl Repairs {
             self.kind(source)?;
 
             let Dismissal { tables, reviews } = facts::gather(host, source).await.dismissal(wanted)?;
-            let stored = host.statuses().reviews.add_of_source(source, source, reviews);
-            host.statuses().write_notes(vec![stored]).await.map_err(HerderError::from)?;
+            let stored = host.view().notes.reviews.add_of_source(source, source, reviews);
+            host.view().notes.write(vec![stored]).await.map_err(HerderError::from)?;
 
             let text = format!("changes of tables dismissed: {}", tables.join(", "));
             host.view().events().add(source, "dismissal", None, text);
@@ -159,15 +159,15 @@ impl Repairs {
     /// Stores the gaps that a reset of a source's offsets leaves in its sinks (invariant 17).
     pub fn remember_reset<'a>(&'a self, source: &'a str) -> BoxFuture<'a, Result<(), HerderError>> {
         Box::pin(async move {
-            let statuses = self.0.host.statuses();
+            let view = self.0.host.view();
             for (sink, gap) in facts::gather_stored(&self.0.host, source).await?.gaps_of_reset() {
-                statuses.put_gap(&sink, &gap);
+                view.reports.put(&sink, &gap);
             }
 
             // The revisions of its tables begin again.
-            let removals = statuses.reviews.remove_source(source);
+            let removals = view.notes.reviews.remove_source(source);
             if !removals.is_empty() {
-                statuses.write_notes(removals).await?;
+                view.notes.write(removals).await?;
             }
             Ok(())
         })

@@ -6,6 +6,7 @@ use crate::{
 use levada_bus::BoxFuture;
 use levada_connect::{herder::Precondition, validate::RawConfig};
 use levada_connector_api::{self as api, Config, ConnectorError, Diagnostic, SourceOffset};
+use levada_monitor::health::HealthState;
 use levada_monitor::{control::Connectors, monitor::GroupProgress, repair::TopicReaders};
 use levada_reconciler::{ChangedTable, CopyFreshness, Readers};
 use levada_table_sync::setup::{
@@ -109,7 +110,7 @@ impl ConnectorControl for Cluster {
     }
 
     fn health<'a>(&'a self, name: &'a str) -> Pending<'a, Health> {
-        self.world.read("health", Health { name: name.to_owned(), state: "HEALTHY".to_owned(), ..Health::default() })
+        self.world.read("health", Health { name: name.to_owned(), state: HealthState::Healthy, ..Health::default() })
     }
 
     fn first_task<'a>(&'a self, _: &'a str) -> Pending<'a, TaskReport> {

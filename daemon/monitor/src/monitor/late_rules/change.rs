@@ -8,7 +8,6 @@ use crate::{
 use levada_connect::{
     config_provider::partial::resolved,
     hiding::{RULE_KEY_PREFIXES, RuleChange, SentColumn, rule_keys},
-    store::StatusKey,
 };
 use levada_connector_api::Config;
 use levada_env::time::{self, Duration};
@@ -44,7 +43,7 @@ impl LateRules {
         let view = monitor.view();
 
         // A new connector may continue at the offsets of a deleted one.
-        let before = view.config_of(&source.name).ok().or_else(|| view.statuses.notes.last_rules.get(&source.name));
+        let before = view.config_of(&source.name).ok().or_else(|| view.notes.last_rules.get(&source.name));
         let mut late = Self::between(monitor, source, &before.unwrap_or_default(), &source.stored).await?;
 
         // Only a source that runs can still create a topic under its former rules.
@@ -75,19 +74,19 @@ impl LateRules {
 
     /// Stores the notes, after the save has succeeded.
     pub(crate) async fn store(self, monitor: &Monitor) {
-        let statuses = &monitor.view().statuses;
+        let notes = &monitor.view().notes;
 
-        let mut notes = statuses.notes.old_values.all();
-        notes.retain(|_, old| old.source == self.source);
-        for old in notes.values_mut() {
+        let mut by_topic = notes.old_values.all();
+        by_topic.retain(|_, old| old.source == self.source);
+        for old in by_topic.values_mut() {
             old.hidden.retain(|name| !self.change.ends(name));
         }
 
         for table in &self.tables {
             let hidden = self.change.newly_hidden(&table.name, table.columns.as_deref());
             for topic in table.topics.iter().filter(|_| !hidden.is_empty()) {
-                let known = || statuses.notes.old_values.get(topic).unwrap_or_default();
-                let old = notes.entry(topic.clone()).or_insert_with(known);
+                let known = || notes.old_values.get(topic).unwrap_or_default();
+                let old = by_topic.entry(topic.clone()).or_insert_with(known);
 
                 old.source.clone_from(&self.source);
                 old.hidden.extend(hidden.iter().cloned());
@@ -101,9 +100,9 @@ impl LateRules {
             }
         }
 
-        let mut records = Vec::from_iter(statuses.notes.last_rules.change(&self.source, Some(self.rules)));
-        for (topic, old) in notes {
-            records.extend(statuses.notes.old_values.change(&topic, Some(old).filter(|old| !old.hidden.is_empty())));
+        let mut records = Vec::from_iter(notes.last_rules.change(&self.source, Some(self.rules)));
+        for (topic, old) in by_topic {
+            records.extend(notes.old_values.change(&topic, Some(old).filter(|old| !old.hidden.is_empty())));
         }
         write_findings(monitor.view(), &self.source, records).await;
     }
@@ -132,8 +131,7 @@ impl LateRules {
             }
 
             for topic in std::mem::take(&mut table.topics) {
-                let key = StatusKey::Topic { connector: self.source.clone(), topic: topic.clone() };
-                let is_older = view.statuses.read(|all| all.discovered_ms(&key)).is_none_or(|at| at < changed_ms);
+                let is_older = view.topic_discovered_ms(&self.source, &topic).is_none_or(|at| at < changed_ms);
 
                 if is_older && longest_retention_ms(monitor, &topic).await.is_none_or(|ms| age_ms < ms) {
                     table.topics.push(topic);
@@ -146,7 +144,7 @@ impl LateRules {
 /// Notes the rules that were added to a source under an earlier release, as far as its history of configurations goes.
 pub(super) async fn examine_history(monitor: &Monitor, name: &str) {
     let view = monitor.view();
-    let last_rules = &view.statuses.notes.last_rules;
+    let last_rules = &view.notes.last_rules;
     if last_rules.get(name).is_some() || !view.workload().share(name).has_instance() {
         return;
     }
@@ -167,7 +165,7 @@ pub(super) async fn examine_history(monitor: &Monitor, name: &str) {
 
     let rules = rule_keys(&source.stored);
     if last_rules.get(name).is_none() && (versions.len() > 1 || !rules.is_empty()) {
-        view.statuses.share(last_rules, name, Some(rules)).await;
+        view.notes.share(last_rules, name, Some(rules)).await;
     }
 }
 

@@ -25,7 +25,7 @@ pub(in crate::monitor) fn finding(monitor: &Monitor, sink: &str) -> Option<Diagn
     }
 
     // The positions may be a few seconds older than that report.
-    let stored = monitor.view().statuses.read(|all| all.gaps(sink));
+    let stored = monitor.view().reports.of(sink);
     let read: BTreeSet<_> =
         stored.iter().filter(|report| report.kind == OLD_VALUES_READ).filter_map(|it| it.topic.as_deref()).collect();
     ahead.retain(|(place, _)| !read.contains(&*place.topic));
@@ -34,7 +34,7 @@ pub(in crate::monitor) fn finding(monitor: &Monitor, sink: &str) -> Option<Diagn
 
 /// The same for a configuration that is validated, or about to be stored.
 pub(crate) async fn forecast(monitor: &Monitor, stored: &Config) -> Option<Diagnostic> {
-    if monitor.view().statuses.notes.old_values.is_empty() {
+    if monitor.view().notes.old_values.is_empty() {
         return None;
     }
 
@@ -51,23 +51,23 @@ pub(crate) async fn forecast(monitor: &Monitor, stored: &Config) -> Option<Diagn
 
 /// Stores a report if a user sets a sink's first offset before such values, or moves it back there, as for another target.
 pub(crate) fn report_rewinds(monitor: &Monitor, sink: &str, changes: &[(TopicPartition, Option<i64>)]) {
-    let statuses = &monitor.view().statuses;
+    let view = monitor.view();
     let positions = monitor.positions(sink).unwrap_or_default();
 
     for (place, offset) in changes {
-        let Some((old, offset)) = statuses.notes.old_values.get(&place.topic).zip(*offset) else { continue };
+        let Some((old, offset)) = view.notes.old_values.get(&place.topic).zip(*offset) else { continue };
         let position = positions.partitions.iter().find(|position| position.partition == *place);
 
         let is_rewind = position.and_then(|position| position.committed).is_none_or(|committed| offset < committed);
         let first_offset = position.map_or(offset, |position| position.start.max(offset));
         if is_rewind && old.are_ahead(place.partition, first_offset) {
-            statuses.put_gap(sink, &old.read_by(sink, &place.topic));
+            view.reports.put(sink, &old.read_by(sink, &place.topic));
         }
     }
 }
 
 fn partitions_ahead(monitor: &Monitor, positions: &[GroupPosition]) -> Vec<(TopicPartition, OldValues)> {
-    let notes = &monitor.view().statuses.notes.old_values;
+    let notes = &monitor.view().notes.old_values;
     let ahead = |position: &GroupPosition| {
         let old = notes.get(&position.partition.topic)?;
         old.are_ahead(position.partition.partition, position.start).then(|| (position.partition.clone(), old))

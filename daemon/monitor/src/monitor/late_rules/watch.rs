@@ -48,7 +48,7 @@ pub(in crate::monitor) async fn run(monitor: Arc<Monitor>) {
 async fn update(monitor: &Monitor, prunes: bool) -> levada_bus::Result<()> {
     let view = monitor.view();
     let bus = &monitor.herder.bus;
-    let notes = &view.statuses.notes.old_values;
+    let notes = &view.notes.old_values;
 
     let mut due = notes.matching(|old| prunes || old.end_offsets.is_none());
     due.retain(|_, old| {
@@ -79,7 +79,7 @@ async fn update(monitor: &Monitor, prunes: bool) -> levada_bus::Result<()> {
 
         // A save may have added a rule meanwhile.
         if notes.get(&topic) == Some(old) {
-            view.statuses.store_note(notes, &topic, updated).await?;
+            view.notes.store(notes, &topic, updated).await?;
         }
     }
     Ok(())

@@ -194,6 +194,6 @@ async fn demand_commit(monitor: &Monitor, sink: &str) {
     let is_elsewhere = deliver(view, &request) < view.describe(sink).map_or(0, |found| found.tasks);
     if is_elsewhere && !view.workload().is_alone() {
         // The next pass repeats a request that is lost.
-        let _ = time::timeout(MAX_PAUSE, view.statuses.write_notes(request.records())).await;
+        let _ = time::timeout(MAX_PAUSE, view.notes.write(request.records())).await;
     }
 }
