@@ -9,18 +9,18 @@ use crate::{
     schedule::{Cause, Check, Step},
 };
 use levada_connector_api::Diagnostic;
+use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     FailedAttempt, Review, Revision, TableRecord,
     change::{
         Certainty::{Certain, Likely, Possible},
-        Change, UNPUBLISHED,
+        Change,
     },
-    history::GAP,
 };
 
 /// A repair counts as failed after this many inconclusive retries, whose pauses add up to an hour. It is retried nevertheless.
 pub(crate) const MAX_INCONCLUSIVE: u32 = 10;
-/// So does one that has been inconclusive for the same reason in this many retries, as after a revoked privilege.
+/// A repair also counts as failed if it has been inconclusive for the same reason in this many retries, as after a revoked privilege.
 const MAX_REPEATS: u32 = 2;
 
 /// Whether a repair whose last comparison was this undecided one counts as failed.
@@ -102,7 +102,8 @@ impl TableFacts {
         let table = self.record.table.clone();
         let notices = texts(self.record.notices(&self.own).filter(|notice| !self.is_news(notice)));
         let report = ChangedTable { table, notices, ..ChangedTable::default() };
-        let (mut result, holds) = (Assessment { report, ..Assessment::default() }, texts(self.record.holds(&self.own)));
+        let mut result = Assessment { report, ..Assessment::default() };
+        let holds = texts(self.record.holds(&self.own));
         if !self.is_mirror {
             result.report.max_deletes = self.needed_deletes();
             if !self.record.is_gone {
@@ -134,7 +135,8 @@ impl TableFacts {
     /// A change log is meant to keep what its table has dropped. Only a copy of the current rows then needs a decision.
     /// Lost history is a finding of each log, so the source does not repeat it.
     fn is_news(&self, notice: &Change) -> bool {
-        let needs_no_decision = notice.subject == UNPUBLISHED || (self.sinks.is_empty() && notice.is_about_drop());
+        let needs_no_decision =
+            notice.subject == ChangeSubject::Unpublished || (self.sinks.is_empty() && notice.is_about_drop());
         !self.is_mirror && !self.logs.is_empty() && needs_no_decision
     }
 
@@ -173,7 +175,9 @@ impl TableFacts {
     /// Whether a change that removes rows explains all extra rows of a copy. It does not explain those of an open gap, and a
     /// routed table may share its copy with others.
     fn accepts_evidence(&self, sink: &KeyedSink) -> bool {
-        sink.is_direct && sink.gap_end_offset.is_none() && self.pending(sink).all(|change| change.subject != GAP)
+        sink.is_direct
+            && sink.gap_end_offset.is_none()
+            && self.pending(sink).all(|change| change.subject != ChangeSubject::Gap)
     }
 
     pub(crate) fn open(&self) -> impl Iterator<Item = &Change> {
@@ -255,7 +259,11 @@ impl TableFacts {
         if report.causes.is_empty() {
             report.remarks.clear();
         }
-        *settlement = last_revision(self.open()).filter(|_| since == Revision::MAX).map(Review::settled);
+
+        let is_open_for_nobody = since == Revision::MAX;
+        if is_open_for_nobody {
+            *settlement = last_revision(self.open()).map(Review::settled);
+        }
     }
 
     /// Has the source send the rows again if a change needs that, and returns whether one does.
@@ -266,7 +274,11 @@ impl TableFacts {
         let is_unsent =
             |change: &&Change| !self.is_repairable(change) && (!may_be_harmless(change) || has_differed(change));
         report.causes = texts(self.open().filter(is_unsent));
-        let Some(last) = last_revision(self.open()).filter(|_| !report.causes.is_empty()) else { return false };
+        if report.causes.is_empty() {
+            return false;
+        }
+
+        let Some(last) = last_revision(self.open()) else { return false };
         steps.push(self.send());
         let failed = FailedAttempt::since(self.own.failed.as_ref(), last);
         report.remarks.push(failed.map_or("its rows are being sent again", |failed| &failed.reason).to_owned());
@@ -293,7 +305,8 @@ impl TableFacts {
     /// Adds what the copies need after the rows were sent.
     fn repair_copies(&self, Assessment { report, steps, settlement, .. }: &mut Assessment) {
         // Without a sink the changes stay open, so that one that is added later loses the deleted rows too.
-        let (mut is_settled, mut named_since) = (!self.sinks.is_empty(), Revision::MAX);
+        let mut is_settled = !self.sinks.is_empty();
+        let mut named_since = Revision::MAX;
         let mut is_unproven = false;
         for sink @ KeyedSink { name, is_direct, compares, review, .. } in &self.sinks {
             let Some(last) = last_revision(self.pending(sink)) else { continue };
@@ -334,7 +347,10 @@ impl TableFacts {
         let is_named = |change: &Change| is_unproven || change.is_constant || self.is_repairable(change);
         report.causes = texts(self.open().filter(|change| change.revision > named_since && is_named(change)));
         report.is_automatic = !report.causes.is_empty() && report.outdated_sinks.is_empty() && !is_unproven;
-        *settlement = last_revision(self.open()).filter(|_| is_settled).map(Review::settled);
+
+        if is_settled {
+            *settlement = last_revision(self.open()).map(Review::settled);
+        }
     }
 
     /// Repairs the copies whose sinks have skipped records. A gap is no evidence of deletes, so the default limit applies

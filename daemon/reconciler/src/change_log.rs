@@ -5,10 +5,10 @@ use crate::{
     log_plan::LogPlan,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     Review, Revision,
-    change::{Certainty, Change, INEXACT_READ, LogRepair, REFILTERED, RESTRICTED, SKIPPED, UNPUBLISHED},
-    history::GAP,
+    change::{Certainty, Change, LogRepair},
     kinds,
 };
 
@@ -129,7 +129,7 @@ pub(crate) enum Loss {
 pub(crate) fn spares_archive(change: &Change) -> bool {
     matches!(change.log_repair, Some(LogRepair::Overwrite | LogRepair::Compare))
         && !change.removes_rows
-        && ![GAP, REFILTERED, RESTRICTED].contains(&change.subject.as_str())
+        && !matches!(change.subject, ChangeSubject::Gap | ChangeSubject::Refiltered | ChangeSubject::Restricted)
 }
 
 impl TableFacts {
@@ -150,7 +150,7 @@ impl TableFacts {
         let unproven = self.unsent().filter(|change| self.record.has_archive && !spares_archive(change));
         let verified = unproven.map(|change| change.revision - 1).fold(log.review.settled, Revision::min);
 
-        let reloads = self.open().filter(|change| log.is_reloaded_after_gap && change.subject == GAP);
+        let reloads = self.open().filter(|change| log.is_reloaded_after_gap && change.subject == ChangeSubject::Gap);
         reloads.map(|change| change.revision).fold(verified, Revision::max)
     }
 
@@ -159,7 +159,7 @@ impl TableFacts {
         let corrected = self.corrected_in(log);
 
         // Another read would be no more exact.
-        self.unsent().filter(move |change| change.revision > corrected && change.subject != INEXACT_READ)
+        self.unsent().filter(move |change| change.revision > corrected && change.subject != ChangeSubject::InexactRead)
     }
 
     /// The revision up to which the rows alone correct all logs.
@@ -171,16 +171,19 @@ impl TableFacts {
 
     /// What the source's stream has missed up to `revision`, since it last sent all rows. No repair restores that history.
     pub(crate) fn losses(&self, revision: Revision) -> impl Iterator<Item = Loss> + use<> {
-        let last = |subject: &str| {
+        let last = |subject: ChangeSubject| {
             let revisions = self.unsent().filter(|change| change.subject == subject).map(|change| change.revision);
             revisions.filter(|own| *own <= revision).max()
         };
-        last(GAP).map(|_| Loss::OfStream).into_iter().chain(last(SKIPPED).max(last(RESTRICTED)).map(Loss::OfTable))
+        last(ChangeSubject::Gap)
+            .map(|_| Loss::OfStream)
+            .into_iter()
+            .chain(last(ChangeSubject::Skipped).max(last(ChangeSubject::Restricted)).map(Loss::OfTable))
     }
 
     /// What the table has missed while it was unpublished. The source reloads it, so there is no repair to wait for.
     fn unpublished_loss(&self) -> Option<Loss> {
-        let notice = self.record.notices(&self.own).find(|notice| notice.subject == UNPUBLISHED)?;
+        let notice = self.record.notices(&self.own).find(|notice| notice.subject == ChangeSubject::Unpublished)?;
         (notice.revision > self.own.settled).then_some(Loss::OfTable(notice.revision))
     }
 

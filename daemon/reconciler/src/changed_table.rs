@@ -44,7 +44,7 @@ pub struct ChangedTable {
     /// The revision of the last cause, unless an earlier release has recorded all of them.
     #[serde(skip)]
     pub causes_revision: Option<Revision>,
-    /// The same for the notices.
+    /// The revision of the last notice, unless an earlier release has recorded all of them.
     #[serde(skip)]
     pub notices_revision: Option<Revision>,
 }

@@ -7,7 +7,8 @@ use crate::{
     turn::Turn,
 };
 use levada_connector_api::TableCondition;
-use levada_table_sync::{Outcome, Review, Revision, TableRecord, Verdict, change::UNCHECKED, target::DeleteLimit};
+use levada_table_sync::change::ChangeSubject;
+use levada_table_sync::{Outcome, Review, Revision, TableRecord, Verdict, target::DeleteLimit};
 use std::collections::BTreeMap;
 
 /// A source's tables before their copies in one sink are compared. A later change stays open, whatever the result.
@@ -128,7 +129,7 @@ impl Comparison {
         // The scan of a log fails at an event that identifies no row, so a busy table needs no exact comparison for that.
         if self.repairs && sink.is_change_log() {
             for record in pipeline.records.iter().filter(|record| compared.counted.contains(&record.table)) {
-                if record.changes.iter().any(|change| change.subject == UNCHECKED) {
+                if record.changes.iter().any(|change| change.subject == ChangeSubject::Unchecked) {
                     outcomes.insert(record.table.clone(), Outcome { verdict: Verdict::Equal, ..Outcome::default() });
                 }
             }

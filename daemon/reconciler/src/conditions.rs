@@ -47,13 +47,17 @@ fn condition(record: &TableRecord, own: &Review, is_mirror: bool) -> Option<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+    use levada_table_sync::change::ChangeSubject;
     use levada_table_sync::{
         change::{Change, RowScope},
         history::History,
     };
 
     fn attached(condition: &str) -> Change {
-        Change { scope: Some(RowScope::of(condition)), ..Change::new(Certainty::Likely, "attach", "") }
+        Change {
+            scope: Some(RowScope::of(condition)),
+            ..Change::new(Certainty::Likely, ChangeSubject::AttachedPartition, "")
+        }
     }
 
     /// A table whose changes have the revisions 1, 2 and so on.
@@ -75,7 +79,7 @@ mod tests {
 
     #[test]
     fn another_change_needs_all_rows_unless_a_repair_corrects_it() {
-        let added = record([Change::new(Certainty::Likely, "added", ""), attached("a")]);
+        let added = record([Change::new(Certainty::Likely, ChangeSubject::AddedColumn("a".into()), ""), attached("a")]);
         assert_eq!(condition(&added, &Review::default(), true), None);
         assert_eq!(condition(&added, &Review::sent(1), false).unwrap(), "(a)");
 

@@ -120,7 +120,7 @@ impl<'a> Consumers<'a> {
         self.sinks(record).filter(|sink| sink.is_change_log())
     }
 
-    /// Those that do not keep it by key.
+    /// The consumers of a table that do not keep it by key.
     pub(crate) fn unkeyed(&self, record: &TableRecord) -> impl Iterator<Item = &'a Sink> {
         self.sinks(record).filter(|sink| sink.role != Role::Keyed)
     }

@@ -322,7 +322,8 @@ impl Freshness {
 
     /// For each topic, the source's time up to which the sink has committed it.
     fn written<'a>(&mut self, positions: &'a [SinkPosition]) -> BTreeMap<&'a str, Option<i64>> {
-        let (mut known, mut topics) = (std::mem::take(&mut self.partitions), BTreeMap::new());
+        let mut known = std::mem::take(&mut self.partitions);
+        let mut topics = BTreeMap::new();
         for SinkPosition { partition, committed, end_offset } in positions {
             let (_, mut probes) = known.remove(partition).filter(|(before, _)| before <= committed).unwrap_or_default();
             if let Some(at) = self.source_as_of {
@@ -392,7 +393,8 @@ mod tests {
     }
 
     fn idle(now: i64) -> (Sample, SinkPosition) {
-        let (table, topics) = ("t".to_owned(), vec!["t".to_owned()]);
+        let table = "t".to_owned();
+        let topics = vec!["t".to_owned()];
         let copies = vec![CopySample {
             table,
             topics,
@@ -484,7 +486,8 @@ mod tests {
             [(false, false, None), (true, false, None), (true, true, Some(Stage::Read))]
         {
             let inherited = BTreeMap::from_iter(was_overdue.then(|| ("t".to_owned(), 0)));
-            let (mut freshness, (mut sample, _)) = (Freshness::new(inherited), idle(900));
+            let mut freshness = Freshness::new(inherited);
+            let (mut sample, _) = idle(900);
             (sample.copies[0].followed_since, sample.copies[0].was_complete) = (None, was_complete);
             freshness.observe(&sample, &[], |_| CopyCondition::Sound, if was_overdue { 900 } else { 0 });
             sample.copies.push(CopySample { table: "u".to_owned(), ..idle(900).0.copies.remove(0) });

@@ -14,6 +14,29 @@
 //! | [`Freshness`] | The time as of which each copy is known to be current |
 //! | [`TableStatus`] | What REST, the CLI and the web UI display for a table |
 //!
+//! # From a migration to the end of its report
+//! A migration fills a new column in every row of `orders`, and the database logs no row for that.
+//! 1. The source's next scan of the catalog finds the column (`diff.rs` in `levada-table-sync`). It stores a `Change` with
+//!    a new revision in the table's `TableRecord`.
+//! 2. `survey` visits each table with a change that no `Review` has settled. `assessment` decides what the change means
+//!    for the sinks that keep rows by key, and `change_log` for those that keep every event.
+//! 3. The result is the table's [`ChangedTable`] report, which degrades the sinks whose copies are out of date, and its
+//!    next [`Step`]s. For a change log, `log_plan` chooses the step, or the reason why a user has to decide.
+//! 4. `schedule` and `machine` turn the steps into commands. `run` follows the rows that the source sends again, and
+//!    `comparison` follows a comparison.
+//! 5. The outcome is stored as a `Review` that settles the revision. The next step finds no open change, so the report
+//!    ends. A dismissal ends it in the same way (`closing`).
+//!
+//! # Five ways in which rows are sent again
+//! | Term | Who begins it | What is sent | What the sink does |
+//! |---|---|---|---|
+//! | load | The source, for a table that it has not read yet | All rows | It adds them. |
+//! | reload | The source of a mirror | All rows, between two marks | It replaces its rows in one transaction. |
+//! | refill | The worker, for a change log | All rows, after a truncation if necessary | It appends them, and they supersede the earlier ones. |
+//! | resynchronization | A user | All rows, to every consumer | A change log is refilled. A repair removes the extra rows of a sink with keys. |
+//! | repair | The worker or a user, after a comparison | The rows that differ, and deletes | It applies them by key. |
+//!
+//! # Crashes
 //! A comparison covers the revision that its table had before it began. So no result depends on a clock, and since records,
 //! reviews and refills are stored, any worker can continue after a crash. `tests/simulation` crashes after each command.
 

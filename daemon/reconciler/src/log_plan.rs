@@ -10,10 +10,11 @@ use crate::{
     change_log::{ChangeLog, ManualReason, spares_archive},
     schedule::{Cause, Check, MAX_FAILED_REPAIRS, Step},
 };
+use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     FailedAttempt, Revision,
     change::{Certainty, Change, LogRepair},
-    history::{GAP, MAX_CHANGES},
+    history::MAX_CHANGES,
 };
 
 /// What the worker does for the logs of one table.
@@ -46,7 +47,7 @@ impl LogPlan {
             return Err(reason);
         }
         if let Some(reason) = truncation {
-            if missing().any(|change| change.subject == GAP) {
+            if missing().any(|change| change.subject == ChangeSubject::Gap) {
                 return Err(ManualReason::Incomparable(reason));
             }
             repair = LogRepair::Reload;
@@ -126,7 +127,7 @@ impl<'a> OutdatedLog<'a> {
         }
 
         let has_failed = FailedAttempt::since(facts.own.failed.as_ref(), facts.overwritten_revision()).is_some();
-        !has_failed && self.missing().all(|change| change.subject != GAP)
+        !has_failed && self.missing().all(|change| change.subject != ChangeSubject::Gap)
     }
 
     /// Whether it has a gap that only a truncation closes.
@@ -178,7 +179,8 @@ impl<'a> OutdatedLog<'a> {
 
     /// Whether a change explains any number of extra rows. After a gap, a wrong server looks like such a change.
     fn has_lost_rows(&self) -> bool {
-        self.missing().any(|change| change.removes_rows) && self.missing().all(|change| change.subject != GAP)
+        self.missing().any(|change| change.removes_rows)
+            && self.missing().all(|change| change.subject != ChangeSubject::Gap)
     }
 
     fn exceeded_limit(&self) -> Option<ManualReason> {

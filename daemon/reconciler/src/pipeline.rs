@@ -104,7 +104,7 @@ pub struct Source {
     pub is_taking_snapshot: bool,
     /// Whether its task has started with the newest configuration, which these facts describe.
     pub has_current_config: bool,
-    /// Whether that is about to happen. It is not if the connector has failed to start with that configuration.
+    /// Whether its task is about to start with the newest configuration. It is not if the connector has failed with that one.
     pub is_reconfiguring: bool,
     /// Set while it waits for the permission to continue after a gap in its stream.
     pub gap: Option<StreamGap>,

@@ -79,7 +79,7 @@ pub struct ResyncTable {
     pub other_sinks: Vec<String>,
     /// Those of `other_sinks` whose files a truncation and the rows correct. The rest cannot be repaired.
     pub reloaded_sinks: Vec<String>,
-    /// Whether that truncation hides the archived rows of its dropped partitions.
+    /// Whether the truncation in `reloaded_sinks` hides the archived rows of its dropped partitions.
     pub hides_archive: bool,
     /// Why the source could not read it.
     pub reason: Option<String>,

@@ -2,7 +2,7 @@
 //!
 //! It checks file sizes, headers and names, calls to the operating system, cited invariants, import cycles, types that are
 //! implemented in many files, where tests lie, the catalogue of reports, connectors' keys in the daemon, the vocabulary,
-//! and what the development build relies on.
+//! tuple bindings, and what the development build relies on.
 
 mod catalogue;
 mod connector_keys;
@@ -14,6 +14,7 @@ mod os_access;
 mod source;
 mod structure;
 mod test_layout;
+mod tuple_bindings;
 
 use anyhow::{Context, Result, bail};
 use source::SourceFile;
@@ -41,6 +42,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     }
     findings.extend(catalogue::check(root, &files)?);
     findings.extend(connector_keys::check(&files));
+    findings.extend(tuple_bindings::check(&files));
     findings.extend(development_build::check(root, &files)?);
     findings.extend(invariants::check(root, &files)?);
     findings.extend(source::read_files(root, "md")?.iter().flat_map(glossary::check_markdown));

@@ -1,8 +1,10 @@
 //! A change of a table that no row event has carried. The worker reads its stored form, so members must keep their names.
 
 mod scope;
+mod subject;
 
 pub use scope::RowScope;
+pub use subject::ChangeSubject;
 
 use crate::{identity::is_default, written::Fact};
 use serde::{Deserialize, Serialize};
@@ -29,43 +31,6 @@ pub enum Certainty {
     Notice = 1,
 }
 
-/// The subjects of changes that may have left every row as it was. See [`Change::is_suspicion`].
-const CASCADE: &str = "cascade";
-const INDIRECT: &str = "indirect";
-/// The subject of a read whose place in the log is not proven.
-pub const INEXACT_READ: &str = "inexact";
-pub(crate) const REWRITTEN_PARTITION: &str = "partition";
-/// The subject of a conversion that may have changed values.
-pub const CONVERTED: &str = "converted";
-pub(crate) const INTERIM: &str = "interim";
-pub(crate) const REDEFINED: &str = "redefined";
-
-/// The subject of the change that a dropped or detached partition causes.
-pub(crate) const DETACHED_PARTITION: &str = "detach";
-
-/// The subject of the events that an earlier release has sent without checking that they identify their rows.
-pub const UNCHECKED: &str = "unchecked";
-
-/// The subject of changes that a publication has omitted.
-pub const RESTRICTED: &str = "restricted";
-/// As [`RESTRICTED`], if another column list or row filter explains it. That is no loss of history.
-pub const REFILTERED: &str = "refiltered";
-/// The subject of the notice that a table was out of its publication for a while, if the source reloads it by itself.
-pub const UNPUBLISHED: &str = "unpublished";
-/// The subject of a topic that has the rows of several tables.
-pub(crate) const MIXED: &str = "mixed";
-/// The subject of events whose key or types no scan has seen.
-pub(crate) const MISMATCHED: &str = "mismatched";
-/// The subject of changes that the stream could not read.
-pub const SKIPPED: &str = "skipped";
-
-/// The subject of a changed mask has this prefix, and then the column's name.
-pub const REMASKED: &str = "mask ";
-/// The subject of a dropped column's notice has this prefix, and then the column's name.
-pub const DROPPED: &str = "dropped ";
-/// The subject of the notice that no captured table has this name any more.
-pub const GONE: &str = "gone";
-
 /// What corrects a change log. Each one also corrects what those before it do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -87,7 +52,7 @@ impl LogRepair {
         data[Self::SIGNAL_MEMBER] = json!(self);
     }
 
-    /// The reverse of [`Self::attach`].
+    /// Reads what [`Self::attach`] has added to the data of a signal.
     pub fn of(data: &Value) -> Option<Self> {
         Self::deserialize(data.get(Self::SIGNAL_MEMBER)?).ok()
     }
@@ -97,7 +62,7 @@ impl LogRepair {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// What it is about. It replaces an earlier change with the same subject and certainty.
-    pub subject: String,
+    pub subject: ChangeSubject,
     /// How sure it is that a copy is wrong.
     pub certainty: Certainty,
     /// The revision of its table's history that added it.
@@ -117,7 +82,7 @@ pub struct Change {
     /// Whether it has only given the rows a further value. Once a mirror has sent them again, its copies need no repair.
     #[serde(default, skip_serializing_if = "is_default")]
     pub only_adds_values: bool,
-    /// Whether that value is a constant which the source has announced, so that a sink can fill it in.
+    /// Whether the added value is a constant which the source has announced, so that a sink can fill it in.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_constant: bool,
     /// How the worker may correct a change log by itself. `None` if a user decides, as for earlier releases' changes.
@@ -139,9 +104,9 @@ pub struct Change {
 
 impl Change {
     /// A change without a revision, which its history assigns.
-    pub fn new(certainty: Certainty, subject: impl Into<String>, text: impl Into<String>) -> Self {
+    pub fn new(certainty: Certainty, subject: ChangeSubject, text: impl Into<String>) -> Self {
         Self {
-            subject: subject.into(),
+            subject,
             certainty,
             revision: 0,
             text: text.into(),
@@ -160,13 +125,15 @@ impl Change {
 
     /// The rows of the other partitions are unchanged.
     pub fn detached_partition() -> Self {
-        Self::new(Certainty::Likely, DETACHED_PARTITION, "a partition was detached or dropped").sparse().removing_rows()
+        Self::new(Certainty::Likely, ChangeSubject::DetachedPartition, "a partition was detached or dropped")
+            .sparse()
+            .removing_rows()
     }
 
     /// Events do not say which rows they have replaced.
     pub(crate) fn unidentified_rows() -> Self {
         let text = "the updates and deletes of a partition may lack the old values that identify their rows";
-        Self::new(Certainty::Likely, "unidentified", text).removing_rows()
+        Self::new(Certainty::Likely, ChangeSubject::Unidentified, text).removing_rows()
     }
 
     /// Marks it as affecting few rows.
@@ -176,13 +143,14 @@ impl Change {
 
     /// Whether it is a mere risk, which the source of a change log calls likely only because it is not always compared.
     pub fn is_suspicion(&self) -> bool {
-        [CASCADE, INDIRECT, INEXACT_READ, REWRITTEN_PARTITION, CONVERTED, INTERIM, REDEFINED]
-            .contains(&self.subject.as_str())
+        use ChangeSubject::{Cascade, Converted, Indirect, InexactRead, Interim, Redefined, RewrittenPartition};
+
+        matches!(self.subject, Cascade | Indirect | InexactRead | RewrittenPartition | Converted | Interim | Redefined)
     }
 
     /// Whether it says that the table or a column is gone, while the consumers keep what they have.
     pub fn is_about_drop(&self) -> bool {
-        self.subject == GONE || self.subject.starts_with(DROPPED)
+        matches!(self.subject, ChangeSubject::Gone | ChangeSubject::DroppedColumn(_))
     }
 
     /// Marks it as evidence that rows may be gone.
@@ -259,30 +227,46 @@ impl Unlogged {
         let change = match self {
             Self::Cascade => {
                 let text = "a foreign key may have deleted or updated rows";
-                Change { is_sparse: true, ..Change::new(Certainty::Possible, CASCADE, text) }
+                Change { is_sparse: true, ..Change::new(Certainty::Possible, ChangeSubject::Cascade, text) }
             }
             Self::Indirect => {
                 let text =
                     "a statement that was logged without its rows may have changed it through a trigger or a view";
-                Change::new(Certainty::Possible, INDIRECT, text)
+                Change::new(Certainty::Possible, ChangeSubject::Indirect, text)
             }
-            Self::MovedRows => Change::new(Certainty::Likely, "moved", "an ALTER TABLE has added or removed rows"),
+            Self::MovedRows => {
+                Change::new(Certainty::Likely, ChangeSubject::MovedRows, "an ALTER TABLE has added or removed rows")
+            }
             Self::Rejoined => {
-                Change::new(Certainty::Likely, "rejoined", "it was replaced, or not captured for a while")
+                Change::new(Certainty::Likely, ChangeSubject::Rejoined, "it was replaced, or not captured for a while")
             }
             Self::DetachedPartition => Change::detached_partition(),
             Self::AttachedPartition => {
-                return Change::new(Certainty::Likely, "exchange", "a table has become one of its partitions").sparse();
+                return Change::new(
+                    Certainty::Likely,
+                    ChangeSubject::ExchangedPartition,
+                    "a table has become one of its partitions",
+                )
+                .sparse();
             }
-            Self::ShrunkPartition => {
-                Change::new(Certainty::Likely, "shrunk", "a partition was truncated or reorganized").sparse()
-            }
+            Self::ShrunkPartition => Change::new(
+                Certainty::Likely,
+                ChangeSubject::ShrunkPartition,
+                "a partition was truncated or reorganized",
+            )
+            .sparse(),
             Self::InexactRead => {
-                return Change::new(Certainty::Possible, INEXACT_READ, "it may have changed while its read began");
+                return Change::new(
+                    Certainty::Possible,
+                    ChangeSubject::InexactRead,
+                    "it may have changed while its read began",
+                );
             }
-            Self::Skipped => {
-                Change::new(Certainty::Likely, SKIPPED, "some of its changes could not be read from the log")
-            }
+            Self::Skipped => Change::new(
+                Certainty::Likely,
+                ChangeSubject::Skipped,
+                "some of its changes could not be read from the log",
+            ),
         };
         change.removing_rows()
     }

@@ -1,10 +1,10 @@
 //! Compares two identities of one table.
 
+use crate::change::ChangeSubject;
 use crate::{
     change::{
-        CONVERTED,
         Certainty::{self, Certain, Likely, Notice, Possible},
-        Change, DROPPED, INTERIM, REDEFINED, REFILTERED, REMASKED, RESTRICTED, REWRITTEN_PARTITION, RowScope,
+        Change, RowScope,
     },
     identity::{Column, ColumnId, Table},
     type_rules::TypeRules,
@@ -39,22 +39,22 @@ pub(crate) fn diff(
     let is_dropped = |old: &&Column| after.column(old.number).is_none() && !after.has_column_named(&old.name);
     for Column { name, .. } in before.columns.iter().filter(is_dropped) {
         let text = format!("column {name} was dropped or is no longer captured, and copies keep its old values");
-        changes.push(Change::new(Notice, format!("{DROPPED}{name}"), text));
+        changes.push(Change::new(Notice, ChangeSubject::DroppedColumn(name.clone()), text));
     }
     if before.key != after.key {
         let text = format!("its key changed from {} to {}, and a copy needs the new key too", key(before), key(after));
-        changes.push(Change::new(Certain, "key", text));
+        changes.push(Change::new(Certain, ChangeSubject::Key, text));
     }
     let mut changes: Vec<_> = changes.into_iter().map(|change| change.unless_empty(after.id)).collect();
     changes.extend(republished(before, after));
     if is_rewritten {
-        changes.push(Change::new(Possible, "rewrite", "it was rewritten or truncated"));
+        changes.push(Change::new(Possible, ChangeSubject::Rewritten, "it was rewritten or truncated"));
     }
     if before.files.keys().any(|part| !after.files.contains_key(part)) {
         changes.push(Change::detached_partition());
     }
     for part in after.files.keys().filter(|part| !before.files.contains_key(part)) {
-        let attach = Change::new(Likely, "attach", "a new partition already had rows");
+        let attach = Change::new(Likely, ChangeSubject::AttachedPartition, "a new partition already had rows");
         let scope = conditions.get(part).map(|condition| RowScope::of(condition));
         changes.push(Change { scope, ..attach.keeping_rows(true).unless_empty(*part) });
     }
@@ -65,7 +65,8 @@ pub(crate) fn diff(
 fn republished(before: &Table, after: &Table) -> Option<Change> {
     let differs = |old: Option<u64>, new: Option<u64>| old.zip(new).is_some_and(|(old, new)| old != new);
     let entries = |table: &Table| table.indirect_entries.iter().copied().chain(table.entry).collect::<BTreeSet<_>>();
-    let (old, new) = (entries(before), entries(after));
+    let old = entries(before);
+    let new = entries(after);
     let (certainty, text) = if before.restriction.is_some() && before.restriction != after.restriction {
         (Likely, "its publication has omitted some operations or rows")
     } else if differs(before.entry, after.entry) {
@@ -82,7 +83,11 @@ fn republished(before: &Table, after: &Table) -> Option<Change> {
 
     let is_refiltered =
         before.filter_hash != after.filter_hash && before.publication_version == after.publication_version;
-    Some(Change::new(certainty, if is_refiltered { REFILTERED } else { RESTRICTED }, text))
+    Some(Change::new(
+        certainty,
+        if is_refiltered { ChangeSubject::Refiltered } else { ChangeSubject::Restricted },
+        text,
+    ))
 }
 
 /// A rewrite that is more than maintenance, or than a truncation with an event, as far as the catalog shows.
@@ -92,10 +97,12 @@ pub(crate) fn suspect_rewrite(before: &Table, after: &Table) -> Option<Change> {
         None
     } else if !after.files.contains_key(&after.id) {
         let text = "a partition was rewritten or truncated, and only a truncation of the whole table has an event";
-        Some(Change::new(Likely, REWRITTEN_PARTITION, text).removing_rows())
+        Some(Change::new(Likely, ChangeSubject::RewrittenPartition, text).removing_rows())
     } else {
-        let change =
-            || Change::new(Likely, CONVERTED, "an ALTER TABLE may have converted its values").unless_empty(after.id);
+        let change = || {
+            Change::new(Likely, ChangeSubject::Converted, "an ALTER TABLE may have converted its values")
+                .unless_empty(after.id)
+        };
         after.column_versions.iter().any(is_altered).then(change)
     }
 }
@@ -108,7 +115,7 @@ pub(crate) fn log_changes(before: &Table, after: &Table, types: TypeRules) -> Ve
         for Column { number, name, .. } in &after.columns {
             if old.omitted.contains(number) {
                 let text = format!("column {name} is captured now, and the earlier events lack it");
-                changes.push(Change::new(Likely, format!("captured {name}"), text).keeping_rows(true));
+                changes.push(Change::new(Likely, ChangeSubject::CapturedColumn(name.clone()), text).keeping_rows(true));
             } else if before.column(*number).is_some() && old.masks.get(number) != new.masks.get(number) {
                 changes.push(remasked(name));
             }
@@ -124,13 +131,13 @@ pub(crate) fn log_changes(before: &Table, after: &Table, types: TypeRules) -> Ve
 
     if before.key_names() == after.key_names() && !before.keeps_key_in(after) {
         let state = if after.row_key().is_empty() { "allows nulls now" } else { "no longer allows nulls" };
-        changes.push(Change::new(Likely, "key", format!("its key {} {state}", key(after))));
+        changes.push(Change::new(Likely, ChangeSubject::Key, format!("its key {} {state}", key(after))));
     }
-    changes.extend(undone(before, after).map(|text| Change::new(Likely, INTERIM, text)));
+    changes.extend(undone(before, after).map(|text| Change::new(Likely, ChangeSubject::Interim, text)));
 
     // Without a key, a removed row is matched by all its values.
     if after.row_key().is_empty() && before.columns.iter().any(|old| after.column(old.number).is_none()) {
-        changes.push(Change::new(Likely, REDEFINED, "it has no key, and has lost a column"));
+        changes.push(Change::new(Likely, ChangeSubject::Redefined, "it has no key, and has lost a column"));
     }
 
     changes.into_iter().map(|change| change.unless_empty(after.id)).collect()
@@ -166,27 +173,27 @@ pub(crate) fn is_redefined(before: &Table, after: &Table, former: &BTreeSet<Stri
     !before.keeps_key_in(after) || after.columns.iter().any(has_other_type)
 }
 
-pub(crate) fn renamed_subject(column: &str) -> String {
-    format!("renamed {column}")
-}
-
-pub(crate) fn retyped_subject(column: &str) -> String {
-    format!("type {column}")
-}
-
 fn retyped(certainty: Certainty, column: &str) -> Change {
-    Change::new(certainty, retyped_subject(column), format!("the type of column {column} changed"))
+    Change::new(
+        certainty,
+        ChangeSubject::RetypedColumn(column.to_string()),
+        format!("the type of column {column} changed"),
+    )
 }
 
 fn remasked(column: &str) -> Change {
-    Change::new(Likely, format!("{REMASKED}{column}"), format!("the mask of column {column} changed"))
+    Change::new(
+        Likely,
+        ChangeSubject::RemaskedColumn(column.to_string()),
+        format!("the mask of column {column} changed"),
+    )
 }
 
 fn altered(old: &Column, new: &Column, is_rewritten: bool, is_key: bool, types: TypeRules, changes: &mut Vec<Change>) {
     let name = &new.name;
     if old.name != *name {
         let text = format!("column {} was renamed to {name}", old.name);
-        changes.push(Change::new(Certain, renamed_subject(name), text).keeping_rows(!is_key));
+        changes.push(Change::new(Certain, ChangeSubject::RenamedColumn(name.clone()), text).keeping_rows(!is_key));
     }
     // Without a rewrite the stored values are the same, but another type may show them differently.
     let is_retyped = if is_rewritten {
@@ -204,27 +211,22 @@ fn altered(old: &Column, new: &Column, is_rewritten: bool, is_key: bool, types: 
     // No row may have that label.
     if old.is_relabeled_in(new) {
         let text = format!("an enum value of column {name} was renamed, or its composite type was altered");
-        changes.push(Change::new(Likely, format!("label {name}"), text).keeping_rows(!is_key));
+        changes.push(Change::new(Likely, ChangeSubject::RelabelledColumn(name.clone()), text).keeping_rows(!is_key));
     }
-}
-
-/// The subject of the change that adds a column.
-pub(crate) fn added_subject(column: &str) -> String {
-    format!("added {column}")
 }
 
 fn added(column: &Column, reused: Option<Certainty>, is_rewritten: bool, may_have_values: bool) -> Option<Change> {
     let name = &column.name;
     if let Some(certainty) = reused {
         let text = format!("column {name} was added again, and copies have the values of the earlier one");
-        return Some(Change::new(certainty, added_subject(name), text));
+        return Some(Change::new(certainty, ChangeSubject::AddedColumn(name.clone()), text));
     }
     // Some sinks apply a constant default themselves.
     let text = format!("column {name} was added with values for the existing rows");
     (column.is_filled || (is_rewritten && may_have_values)).then(|| Change {
         only_adds_values: !is_rewritten,
         keeps_rows: true,
-        ..Change::new(Likely, added_subject(name), text)
+        ..Change::new(Likely, ChangeSubject::AddedColumn(name.clone()), text)
     })
 }
 

@@ -1,9 +1,9 @@
 //! What a query needs for the files of a change log that no repair replaces: those of an archive, and those of releases
 //! that missed a change of type. Pure.
 
+use crate::change::ChangeSubject;
 use crate::{
     change::{Certainty::Notice, Change},
-    diff::{renamed_subject, retyped_subject},
     identity::{Column, Table, is_default},
     type_rules::{Conversion, TypeRules},
 };
@@ -30,7 +30,8 @@ impl EarlierFiles {
     pub(crate) fn upgrade(&mut self, table: &Table, changes: &[Change], lacks_changes: bool, types: TypeRules) {
         for column in &table.columns {
             let Some(conversion) = (types.conversion)(column.kind()) else { continue };
-            let is_retyped = changes.iter().any(|change| change.subject == retyped_subject(&column.name));
+            let is_retyped =
+                changes.iter().any(|change| change.subject == ChangeSubject::RetypedColumn(column.name.clone()));
 
             if is_retyped || lacks_changes || conversion == Conversion::Decimal {
                 self.conversions.insert(column.name.clone(), conversion);
@@ -91,7 +92,9 @@ impl EarlierFiles {
 
 /// The notices for an archive's renames among the `changes` of an earlier release, which stored no earlier names.
 pub(crate) fn unfollowed_renames(table: &Table, changes: &[Change]) -> Vec<Change> {
-    let is_renamed = |column: &&Column| changes.iter().any(|change| change.subject == renamed_subject(&column.name));
+    let is_renamed = |column: &&Column| {
+        changes.iter().any(|change| change.subject == ChangeSubject::RenamedColumn(column.name.clone()))
+    };
     table.columns.iter().filter(is_renamed).map(misplaced_values).collect()
 }
 
@@ -100,5 +103,5 @@ fn misplaced_values(Column { name, .. }: &Column) -> Change {
         "in its archived rows, column {name} may be NULL or have the values of another column; read those rows from \
          the files, under the column names of their time"
     );
-    Change::new(Notice, format!("archived {name}"), text)
+    Change::new(Notice, ChangeSubject::ArchivedColumn(name.clone()), text)
 }

@@ -70,7 +70,7 @@ impl SourceEvidence {
         values.map(|(name, value)| Gauge { name: name.to_owned(), labels: Vec::new(), value })
     }
 
-    /// The reverse of [`Self::gauges`].
+    /// Reads what [`Self::gauges`] has added to the progress of a task.
     pub fn of(progress: &Progress) -> Self {
         let value = |name: &str| u64::try_from(progress.gauges.iter().find(|gauge| gauge.name == name)?.value).ok();
         Self { age: value(AGE_GAUGE).map(Duration::from_millis), upstream_waits: value(UPSTREAM_GAUGE).is_some() }
@@ -109,7 +109,7 @@ impl UnreadTables {
         gauges
     }
 
-    /// The reverse of [`Self::gauges`].
+    /// Reads what [`Self::gauges`] has added to the progress of a task.
     pub fn of(progress: &Progress) -> Self {
         let listed = progress.gauges.iter().filter(|gauge| gauge.name == UNREAD_GAUGE);
         let names: BTreeSet<_> = listed.flat_map(|gauge| &gauge.labels).map(|(_, table)| table.clone()).collect();

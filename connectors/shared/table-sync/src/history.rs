@@ -2,11 +2,11 @@
 
 mod events;
 
+use crate::change::ChangeSubject;
 use crate::{
     change::{
         Certainty::{Likely, Notice, Possible},
-        Change, DETACHED_PARTITION, GONE, INTERIM, LogRepair, MIXED, REDEFINED, RESTRICTED, Revision, StreamEvent,
-        UNPUBLISHED, Unlogged,
+        Change, LogRepair, Revision, StreamEvent, Unlogged,
     },
     diff::{diff, is_redefined, log_changes, suspect_rewrite},
     earlier_files::EarlierFiles,
@@ -33,13 +33,6 @@ const MAX_UNSCANNED: usize = 10_000;
 const MAX_OFFSET_BYTES: usize = 512 << 10;
 /// The omitted columns that a notice names.
 const NAMED_OMISSIONS: usize = 5;
-
-/// The subjects of the notices that last as long as their condition, as [`GONE`] does.
-const OMITTED: &str = "omitted";
-const DEFERRABLE: &str = "deferrable";
-
-/// The subject of the change that a gap in the stream causes.
-pub const GAP: &str = "gap";
 
 const REPEATED_READ: &str = "it has no key, and some of its rows may have been sent twice, as after an interrupted snapshot. If \
                              a copy has duplicates, stop the writes to the table, empty the copy, and take a blocking snapshot \
@@ -71,9 +64,9 @@ pub struct Scan {
     pub tables: BTreeMap<String, (String, Table)>,
     /// The ids of the tables whose changes are sent only since someone has added them to the stream.
     pub added_later: BTreeSet<u64>,
-    /// Those of them that were probed and are empty, but have had rows.
+    /// The ids of the added tables that were probed and are empty, but have had rows.
     pub emptied: BTreeSet<u64>,
-    /// Those of [`Histories::columns_to_probe`] that may have values.
+    /// The columns of [`Histories::columns_to_probe`] that may have values.
     pub filled: BTreeSet<ColumnId>,
     /// What is known of [`Histories::files_to_probe`].
     pub probed: ProbedFiles,
@@ -107,7 +100,7 @@ pub struct History {
     /// The names of dropped and renamed columns.
     #[serde(skip_serializing_if = "is_default")]
     pub former: BTreeSet<String>,
-    /// Those of them whose columns still exist. Earlier releases do not store it.
+    /// The former names of the columns that still exist. Earlier releases do not store it.
     #[serde(skip_serializing_if = "is_default")]
     pub renames: Renames,
     /// The names that the stream has used since the last scan, and that the identity lacks.
@@ -116,7 +109,7 @@ pub struct History {
     /// Whether a change log has events of this name with another key or other types.
     #[serde(rename = "levada_redefined", skip_serializing_if = "is_default")]
     pub is_redefined: bool,
-    /// Whether those events are known to differ only in their types. Earlier releases do not store it.
+    /// Whether the earlier events of a redefined table are known to differ only in their types. Earlier releases do not store it.
     #[serde(rename = "levada_only_retyped", skip_serializing_if = "is_default")]
     pub is_only_retyped: bool,
     /// While no table has this name, the key of all events in a change log, if they have only one.
@@ -202,7 +195,7 @@ impl History {
     }
 
     /// Sets or removes a notice. An unchanged one keeps its time, so that it stays dismissed.
-    pub(crate) fn set_notice(&mut self, subject: &str, text: Option<String>, now_ms: i64) {
+    pub(crate) fn set_notice(&mut self, subject: ChangeSubject, text: Option<String>, now_ms: i64) {
         match text {
             None => self.changes.retain(|old| old.subject != subject),
             Some(text) if self.changes.iter().any(|old| old.subject == subject && old.text == text) => {}
@@ -229,10 +222,10 @@ impl History {
         let mut omitted: Vec<_> = table.omissions.iter().take(NAMED_OMISSIONS).cloned().collect();
         omitted.extend((table.omissions.len() > NAMED_OMISSIONS).then(|| "further columns are omitted too".to_owned()));
         let deferrable = "its key is deferrable, so a statement that exchanges or shifts keys can lose rows in a copy; make the \
-                          key NOT DEFERRABLE";
-        self.set_notice(GONE, None, now_ms);
-        self.set_notice(OMITTED, (!omitted.is_empty()).then(|| omitted.join("; ")), now_ms);
-        self.set_notice(DEFERRABLE, table.is_key_deferrable.then(|| deferrable.to_owned()), now_ms);
+                          key NOT ChangeSubject::DeferrableKey";
+        self.set_notice(ChangeSubject::Gone, None, now_ms);
+        self.set_notice(ChangeSubject::OmittedColumns, (!omitted.is_empty()).then(|| omitted.join("; ")), now_ms);
+        self.set_notice(ChangeSubject::DeferrableKey, table.is_key_deferrable.then(|| deferrable.to_owned()), now_ms);
         (self.topic, self.identity, self.is_gone) = (topic, Some(table), false);
     }
 
@@ -342,7 +335,7 @@ impl Histories {
             if was_interrupted {
                 let text = "the cluster was restored, and its server may have restarted or failed over in that outage; \
                             if it lost commits, copies still have them";
-                history.add(Change::new(Likely, "restore", text), now_ms);
+                history.add(Change::new(Likely, ChangeSubject::Restored, text), now_ms);
             }
             history.recoveries = recoveries;
             self.unstored.insert(name.clone());
@@ -419,16 +412,22 @@ impl Histories {
             }
             StreamEvent::SkippedTruncation => {
                 let text = "it was truncated, and the source sent no event for that (skipped.operations)";
-                history.add(Change { log_repair, ..Change::new(Likely, "truncate", text).removing_rows() }, now_ms);
+                history.add(
+                    Change {
+                        log_repair,
+                        ..Change::new(Likely, ChangeSubject::SkippedTruncation, text).removing_rows()
+                    },
+                    now_ms,
+                );
                 false
             }
             StreamEvent::KeyUpdated if history.identity.as_ref().is_some_and(|table| table.is_key_deferrable) => {
-                let change = Change::new(Likely, "shift", "an update changed its deferrable key");
+                let change = Change::new(Likely, ChangeSubject::ShiftedKey, "an update changed its deferrable key");
                 history.add(Change { log_repair, ..change }, now_ms);
                 false
             }
             StreamEvent::LaterValue if self.is_change_log => {
-                history.set_notice("later value", Some(LATER_VALUE.to_owned()), now_ms);
+                history.set_notice(ChangeSubject::LaterValue, Some(LATER_VALUE.to_owned()), now_ms);
                 false
             }
             StreamEvent::KeyUpdated | StreamEvent::LaterValue => return false,
@@ -445,11 +444,11 @@ impl Histories {
             // Another read would leave the row out again, so the repair waits for the user.
             StreamEvent::Unsendable { cause, is_read: true } => {
                 let text = format!("one of its rows could not be sent: {cause}");
-                history.add(Change::new(Likely, "unsendable", text), now_ms);
+                history.add(Change::new(Likely, ChangeSubject::Unsendable, text), now_ms);
                 false
             }
             StreamEvent::RepeatedRead => {
-                history.add(Change::new(Notice, "repeated", REPEATED_READ), now_ms);
+                history.add(Change::new(Notice, ChangeSubject::RepeatedRead, REPEATED_READ), now_ms);
                 false
             }
         };
@@ -495,16 +494,17 @@ impl Histories {
         let mixed_topics = self.mixed_topics(scan);
         let mut updated = Vec::new();
         for (name, (topic, table)) in &scan.tables {
-            let (known, mut changes) = (self.tables.get(name), self.changes(name, table, scan));
+            let known = self.tables.get(name);
+            let mut changes = self.changes(name, table, scan);
             changes.retain(|change| change.needs_rows_in.is_none_or(|relation| !empty.contains(&relation)));
             if mixed_topics.contains(topic) {
                 let text = "its topic also has the rows of a table with a similar name; capture only one of them";
-                changes.push(Change::new(Likely, MIXED, text));
+                changes.push(Change::new(Likely, ChangeSubject::Mixed, text));
             }
             if known.is_none() && scan.emptied.contains(&table.id) {
                 let text = "rows were written and removed about when its capture began, and its topic may lack their events; \
                             add a new table to the publication in the transaction that creates it";
-                changes.push(Change::new(Notice, "emptied", text));
+                changes.push(Change::new(Notice, ChangeSubject::Emptied, text));
             }
 
             let is_same = |known: &History| {
@@ -532,10 +532,11 @@ impl Histories {
                 self.plan_log_repairs(&mut history, table, &mut changes);
                 changes.extend(history.follow_earlier_files(table, self.archives, self.types));
             }
-            let reports_loss =
-                |change: &Change| change.certainty == Likely && [GAP, RESTRICTED].contains(&change.subject.as_str());
+            let reports_loss = |change: &Change| {
+                change.certainty == Likely && matches!(change.subject, ChangeSubject::Gap | ChangeSubject::Restricted)
+            };
             if history.is_republished_as(table) && !changes.iter().any(reports_loss) {
-                changes.push(Change::new(Notice, UNPUBLISHED, LOST_HISTORY));
+                changes.push(Change::new(Notice, ChangeSubject::Unpublished, LOST_HISTORY));
             }
             for change in changes {
                 history.add(change, now_ms);
@@ -565,7 +566,7 @@ impl Histories {
             let mut history = History { former_key: known.only_key().filter(|_| self.is_change_log), ..known.ended() };
             let was_member = known.identity.as_ref().is_some_and(|table| !table.memberships.is_empty());
             history.unpublished_id = id.filter(|_| was_member && is_selected && renamed.is_none());
-            history.set_notice(GONE, is_selected.then_some(text), now_ms);
+            history.set_notice(ChangeSubject::Gone, is_selected.then_some(text), now_ms);
             updated.push((name.clone(), history));
         }
         self.unscanned.retain(|_, written| written.is_newer_than_scan());
@@ -580,7 +581,7 @@ impl Histories {
         if !self.archives {
             changes.extend(std::mem::take(&mut history.has_archive).then(Change::detached_partition));
             history.earlier.names.clear();
-        } else if changes.extract_if(.., |change| change.subject == DETACHED_PARTITION).count() > 0 {
+        } else if changes.extract_if(.., |change| change.subject == ChangeSubject::DetachedPartition).count() > 0 {
             history.has_archive = true;
             history.archived_at = position;
         }
@@ -613,7 +614,7 @@ impl Histories {
         // The log has the earlier events even if the table is empty now. A swapped table is reloaded anyway.
         let is_reported = changes.iter().any(|change| change.certainty >= Likely);
         if !is_reported && redefined.is_some_and(|before| before.id == table.id) {
-            changes.push(Change::new(Likely, REDEFINED, "its key or the type of a column changed"));
+            changes.push(Change::new(Likely, ChangeSubject::Redefined, "its key or the type of a column changed"));
         }
 
         let of_table = log_repair::of_table(history.identity.as_ref(), table, &history.former, self.types);
@@ -642,11 +643,15 @@ impl Histories {
             _ if is_new && scan.reloads_new && !self.has_archive(name) => Vec::new(),
             None => Vec::from_iter(self.has_baseline.then(|| self.arrival(table, scan))),
             Some(History { is_gone: true, .. }) => {
-                vec![Change::new(Likely, "return", "it is captured again after it was dropped, renamed or excluded")]
+                vec![Change::new(
+                    Likely,
+                    ChangeSubject::Returned,
+                    "it is captured again after it was dropped, renamed or excluded",
+                )]
             }
             Some(History { identity: None, .. }) => Vec::new(),
             Some(History { identity: Some(before), .. }) if before.id != table.id => {
-                vec![Change::new(Likely, "swap", "another table has taken its name").removing_rows()]
+                vec![Change::new(Likely, ChangeSubject::Swapped, "another table has taken its name").removing_rows()]
             }
             Some(History { identity: Some(before), former, announced, .. }) => {
                 let before = &*scan.probed.applied(before, table);
@@ -660,7 +665,7 @@ impl Histories {
                 if let Some(lost) = announced.iter().find(|name| !table.has_column_named(name) && !is_recent(name)) {
                     changes.push(Change::new(
                         if self.is_change_log { Likely } else { Possible },
-                        INTERIM,
+                        ChangeSubject::Interim,
                         format!("its events had a column {lost} for a while"),
                     ));
                 }
@@ -676,10 +681,14 @@ impl Histories {
             }
             // Such a table has no earlier rows to compare, so it is sent whole.
             Continuity::Gap if self.is_change_log && self.has_baseline && known.is_none() => {
-                changes = vec![Change::new(Likely, "new", "it has appeared during a gap in the stream")];
+                changes = vec![Change::new(Likely, ChangeSubject::New, "it has appeared during a gap in the stream")];
             }
             Continuity::Gap => {
-                changes.push(Change::new(Likely, GAP, "some of its changes are missing from the stream"));
+                changes.push(Change::new(
+                    Likely,
+                    ChangeSubject::Gap,
+                    "some of its changes are missing from the stream",
+                ));
             }
         }
         changes
@@ -689,12 +698,14 @@ impl Histories {
     fn arrival(&self, table: &Table, scan: &Scan) -> Change {
         let is_same = |history: &History| history.identity.as_ref().is_some_and(|old| old.id == table.id);
         let change = match self.tables.iter().find(|(_, history)| is_same(history)) {
-            Some((old, _)) => {
-                Change::new(Likely, "new", format!("it was renamed from {old}, and its topic lacks the older rows"))
-            }
+            Some((old, _)) => Change::new(
+                Likely,
+                ChangeSubject::New,
+                format!("it was renamed from {old}, and its topic lacks the older rows"),
+            ),
             None => {
                 let certainty = if scan.added_later.contains(&table.id) { Likely } else { Possible };
-                Change::new(certainty, "new", "it had rows when its capture began")
+                Change::new(certainty, ChangeSubject::New, "it had rows when its capture began")
             }
         };
         change.unless_empty(table.id)

@@ -78,7 +78,7 @@ pub struct LogDetails {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ColumnRules {
-    /// Those that events lack.
+    /// The columns that events lack.
     #[serde(skip_serializing_if = "is_default")]
     pub omitted: BTreeSet<i32>,
     /// The fingerprint of each mask.

@@ -1,7 +1,8 @@
 //! Chooses what corrects a change log after a migration. Pure.
 
+use crate::change::ChangeSubject;
 use crate::{
-    change::{Change, LogRepair, MISMATCHED, MIXED, UNCHECKED},
+    change::{Change, LogRepair},
     identity::{Column, Table},
     type_rules::TypeRules,
 };
@@ -37,12 +38,12 @@ pub(crate) fn of_table(
 
 /// The repair of one change. `of_table` is the result of [`of_table`].
 pub(crate) fn of_change(change: &Change, of_table: LogRepair) -> LogRepair {
-    if [MIXED, MISMATCHED].contains(&change.subject.as_str()) {
+    if matches!(change.subject, ChangeSubject::Mixed | ChangeSubject::Mismatched) {
         return LogRepair::Reload;
     }
 
     // A table that has had only inserts is right, with or without a key, and must not be truncated at an upgrade.
-    if change.subject == UNCHECKED {
+    if change.subject == ChangeSubject::Unchecked {
         return LogRepair::Compare;
     }
 

@@ -1,8 +1,9 @@
 //! A table's history, as the worker reads it from a source's offsets.
 
+use crate::change::ChangeSubject;
 use crate::{
     change::{Certainty, Change, Revision},
-    history::{GAP, History, TABLE_KEY},
+    history::{History, TABLE_KEY},
     review::Review,
     source::{Phase, TableCopy},
 };
@@ -56,10 +57,12 @@ impl TableRecord {
 
     /// `None` if the offset is not about a table.
     pub fn parse(partition: &SourcePartition, offset: &SourceOffset) -> Option<Self> {
-        let ((server, table), history) = (Self::key(partition)?, History::deserialize(offset).ok()?);
+        let (server, table) = Self::key(partition)?;
+        let history = History::deserialize(offset).ok()?;
         let migrated = (history.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
         let has_key = history.has_key();
-        let (revision, History { topic, is_gone, has_archive, changes, .. }) = (history.revision(), history);
+        let revision = history.revision();
+        let History { topic, is_gone, has_archive, changes, .. } = history;
         let copy = TableCopy::from_offset(offset.clone());
         let was_complete = copy.was_complete();
         let has_deferred_change = copy.has_deferred_change;
@@ -110,7 +113,7 @@ impl TableRecord {
 
     /// The revision of the last gap in the source's stream.
     pub fn last_gap(&self) -> Option<Revision> {
-        self.changes.iter().filter(|change| change.subject == GAP).map(|change| change.revision).max()
+        self.changes.iter().filter(|change| change.subject == ChangeSubject::Gap).map(|change| change.revision).max()
     }
 
     fn after(&self, revision: Revision) -> impl Iterator<Item = &Change> {

@@ -53,7 +53,8 @@ pub struct Review {
     /// The changes up to this revision are dismissed.
     #[serde(rename = "dismissed_ms")]
     pub dismissed: Revision,
-    /// So are the differences that were found up to this revision.
+    /// The differences that comparisons have found up to this revision are dismissed. The stored name is that of
+    /// earlier releases, which kept a time here.
     #[serde(rename = "dismissed_at_ms")]
     pub accepted: Revision,
     /// The revision of the last comparison that found differences.
@@ -61,7 +62,7 @@ pub struct Review {
     pub differed: Revision,
     /// Orders the comparisons that found differences at one revision.
     pub differences: u32,
-    /// The extra rows that the last one left in the copy, if they are more than a repair deletes by default.
+    /// The extra rows that the last comparison left in the copy, if they are more than a repair deletes by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_deletes: Option<u64>,
     /// The last comparison that decided nothing.

@@ -22,7 +22,7 @@ impl StreamGap {
         Gauge { name: GAUGE.to_owned(), labels: Vec::new(), value: self as i64 }
     }
 
-    /// The reverse of [`Self::gauge`].
+    /// Reads what [`Self::gauge`] has added to the progress of a task.
     pub fn of(progress: &Progress) -> Option<Self> {
         let gauge = progress.gauges.iter().find(|gauge| gauge.name == GAUGE)?;
         Some(if gauge.value == Self::Missed as i64 { Self::Missed } else { Self::Diverged })
@@ -47,7 +47,7 @@ impl Resumption {
         json!({ "type": Self::SIGNAL_TYPE, "data": { "confirmed": self == Self::Confirmed } }).to_string()
     }
 
-    /// The reverse of [`Self::signal`]. `None` for any other signal.
+    /// Reads a signal that [`Self::signal`] has written. `None` for any other signal.
     pub fn of(signal: &str) -> Option<Self> {
         let signal: Value = serde_json::from_str(signal).ok()?;
         let resumption = if signal["data"]["confirmed"] == true { Self::Confirmed } else { Self::Automatic };

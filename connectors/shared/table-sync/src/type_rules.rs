@@ -11,7 +11,7 @@ pub type TypeKind = (u64, i32);
 pub enum Conversion {
     /// A timestamp with a time zone, from one in UTC without.
     Instant,
-    /// The reverse of `Instant`.
+    /// A timestamp in UTC without a time zone, from one with it.
     LocalTime,
     /// A decimal without a declared scale, from one with a scale.
     Decimal,

@@ -59,10 +59,10 @@ pub(crate) struct Mismatch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Written {
-    /// Those that wait for a scan.
+    /// The facts that wait for a scan.
     #[serde(skip_serializing_if = "is_default")]
     pending: BTreeSet<Fact>,
-    /// Those whose repair was requested. A stream that is behind the catalog repeats them, which needs no second one.
+    /// The facts whose repair was requested. A stream that is behind the catalog repeats them, which needs no second one.
     #[serde(skip_serializing_if = "is_default")]
     reported: BTreeSet<Fact>,
     /// The pending ones that may be newer than the running scan.

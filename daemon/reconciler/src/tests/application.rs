@@ -6,6 +6,7 @@ use crate::{
     consumers::{Consumers, ReaderListing},
     log_plan::LogPlan,
 };
+use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::change::{Certainty, Change, LogRepair};
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use std::sync::Arc;
 fn changed() -> Pipeline {
     let mut pipeline = World::new(0, Preset::Changes).pipeline();
     let record = &mut pipeline.records[0];
-    let change = Change::new(Certainty::Likely, "rewritten", "");
+    let change = Change::new(Certainty::Likely, ChangeSubject::Rewritten, "");
     record.changes = vec![Change { revision: 5, log_repair: Some(LogRepair::Compare), ..change }];
     record.revision = 5;
 

@@ -3,10 +3,10 @@
 use super::world::{Preset, SOURCE, World};
 use crate::*;
 use levada_connector_api::{Diagnostic, TableCondition};
+use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     Review, TableRecord, Unlogged,
-    change::{Certainty, Change, DROPPED, GONE, RESTRICTED, UNPUBLISHED},
-    history::GAP,
+    change::{Certainty, Change},
 };
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn store_reviews(pipeline: &mut Pipeline, commands: &[Command]) {
 }
 
 /// A pipeline whose first table has this change.
-fn changed(preset: Preset, certainty: Certainty, subject: &str) -> Pipeline {
+fn changed(preset: Preset, certainty: Certainty, subject: ChangeSubject) -> Pipeline {
     let mut pipeline = World::new(0, preset).pipeline();
     pipeline.records[0].changes = vec![Change { revision: 10, ..Change::new(certainty, subject, "it happened") }];
     pipeline.records[0].revision = 10;
@@ -43,7 +43,7 @@ fn changed(preset: Preset, certainty: Certainty, subject: &str) -> Pipeline {
 
 #[test]
 fn logs_that_are_found_equal_after_a_gap_keep_only_the_finding_of_their_lost_history() {
-    let mut pipeline = changed(Preset::Changes, Certainty::Likely, GAP);
+    let mut pipeline = changed(Preset::Changes, Certainty::Likely, ChangeSubject::Gap);
     pipeline.sinks[0].connector.reviews.insert("a".to_owned(), Review::settled(10));
 
     let commands = step(&pipeline);
@@ -67,7 +67,7 @@ fn a_gap_that_was_dismissed_under_an_earlier_release_leaves_no_lost_history_but_
     let losses = |pipeline: &Pipeline| {
         step(pipeline).iter().filter(|command| matches!(command, Command::AddLostHistory { .. })).count()
     };
-    let mut pipeline = changed(Preset::Changes, Certainty::Likely, GAP);
+    let mut pipeline = changed(Preset::Changes, Certainty::Likely, ChangeSubject::Gap);
     pipeline.records[0].changes[0].has_own_id = false;
 
     let report = ChangedTable::diagnostics(SOURCE, &published(&step(&pipeline)).tables).remove(0);
@@ -89,20 +89,22 @@ fn what_a_publication_has_omitted_is_lost_history_once_for_each_log() {
     let losses =
         |commands: &[Command]| commands.iter().filter(|one| matches!(one, Command::AddLostHistory { .. })).count();
 
-    for (certainty, subject, expected) in
-        [(Certainty::Notice, UNPUBLISHED, 2), (Certainty::Likely, RESTRICTED, 2), (Certainty::Possible, RESTRICTED, 0)]
-    {
-        let mut pipeline = changed(Preset::Changes, certainty, subject);
+    for (certainty, subject, expected) in [
+        (Certainty::Notice, ChangeSubject::Unpublished, 2),
+        (Certainty::Likely, ChangeSubject::Restricted, 2),
+        (Certainty::Possible, ChangeSubject::Restricted, 0),
+    ] {
+        let mut pipeline = changed(Preset::Changes, certainty, subject.clone());
         for sink in &mut pipeline.sinks {
             sink.connector.reviews.insert("a".to_owned(), Review::settled(10));
         }
 
         let commands = step(&pipeline);
-        assert_eq!(losses(&commands), expected, "{subject}");
-        assert!(published(&commands).tables.is_empty(), "{subject}");
+        assert_eq!(losses(&commands), expected, "{subject:?}");
+        assert!(published(&commands).tables.is_empty(), "{subject:?}");
 
         store_reviews(&mut pipeline, &commands);
-        assert_eq!(losses(&step(&pipeline)), 0, "{subject}");
+        assert_eq!(losses(&step(&pipeline)), 0, "{subject:?}");
     }
 }
 
@@ -110,8 +112,8 @@ fn what_a_publication_has_omitted_is_lost_history_once_for_each_log() {
 fn a_drop_is_one_event_for_change_logs_and_a_finding_for_copies() {
     let events = |commands: &[Command]| commands.iter().filter(|one| matches!(one, Command::Announce { .. })).count();
 
-    for subject in [GONE.to_owned(), format!("{DROPPED}c2")] {
-        let mut pipeline = changed(Preset::Changes, Certainty::Notice, &subject);
+    for subject in [ChangeSubject::Gone, ChangeSubject::DroppedColumn("c2".into())] {
+        let mut pipeline = changed(Preset::Changes, Certainty::Notice, subject);
         let mut reconciler = Reconciler::new(0, true);
 
         let commands = reconciler.step(&pipeline, &[], SECOND);
@@ -126,13 +128,13 @@ fn a_drop_is_one_event_for_change_logs_and_a_finding_for_copies() {
         assert_eq!(published(&step(&pipeline)).tables[0].notices.len(), 1);
     }
 
-    let risk = changed(Preset::Changes, Certainty::Notice, "later value");
+    let risk = changed(Preset::Changes, Certainty::Notice, ChangeSubject::LaterValue);
     assert_eq!(published(&step(&risk)).tables[0].notices.len(), 1);
 }
 
 #[test]
 fn none_of_150_stopped_tables_is_compared() {
-    let mut pipeline = changed(Preset::None, Certainty::Likely, "moved");
+    let mut pipeline = changed(Preset::None, Certainty::Likely, ChangeSubject::MovedRows);
     let record = |number| TableRecord {
         table: format!("t{number}"),
         topic: format!("t{number}"),

@@ -3,6 +3,7 @@
 use super::plain::{messages, shown};
 use crate::{assessment::MAX_INCONCLUSIVE, *};
 use levada_connector_api::Severity;
+use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     FailedAttempt, Outcome, Review, TableRecord, Verdict,
     change::{
@@ -14,7 +15,8 @@ use serde_json::json;
 use std::time::Duration;
 
 fn record(certainty: Certainty, needs_confirmation: bool) -> TableRecord {
-    let change = Change { revision: 10, needs_confirmation, ..Change::new(certainty, "", "it moved") };
+    let change =
+        Change { revision: 10, needs_confirmation, ..Change::new(certainty, ChangeSubject::Rewritten, "it moved") };
     TableRecord { table: "public.a".to_owned(), changes: vec![change], ..TableRecord::default() }
 }
 
@@ -53,7 +55,8 @@ fn outcome(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> String {
 
 #[test]
 fn a_column_with_a_constant_default_needs_its_rows_but_no_repair() {
-    let (none, mut added) = (Review::default, TableRecord { followed_since: Some(0), ..record(Likely, false) });
+    let none = Review::default;
+    let mut added = TableRecord { followed_since: Some(0), ..record(Likely, false) };
     added.changes[0].only_adds_values = true;
     assert_eq!(outcome(&added, &Review::sent(9), &sink(none())), "f [Send]");
     assert_eq!(outcome(&added, &Review::sent(10), &sink(none())), "- []");
@@ -79,7 +82,8 @@ fn an_announced_constant_needs_its_rows_only_if_no_comparison_finds_the_copy_equ
 
 #[test]
 fn sends_the_rows_and_then_repairs_until_that_fails() {
-    let (none, likely) = (Review::default, record(Likely, false));
+    let none = Review::default;
+    let likely = record(Likely, false);
     let sent = Review { sent: 10, ..none() };
     assert_eq!(outcome(&likely, &none(), &sink(none())), "f [Send]");
     assert_eq!(outcome(&likely, &none(), &[]), "f [Send]");
@@ -104,7 +108,8 @@ fn sends_the_rows_and_then_repairs_until_that_fails() {
 
 #[test]
 fn a_possible_change_is_sent_only_after_a_difference() {
-    let (none, possible) = (Review::default, record(Possible, false));
+    let none = Review::default;
+    let possible = record(Possible, false);
     let differed = sink(Review { differed: 11, ..none() });
     assert_eq!(outcome(&possible, &none(), &sink(none())), "- [Compare]");
     assert_eq!(outcome(&possible, &none(), &differed), "f [Send]");
@@ -113,7 +118,8 @@ fn a_possible_change_is_sent_only_after_a_difference() {
 
 #[test]
 fn a_sparse_change_is_repaired_without_sending_the_rows() {
-    let (none, mut cascade) = (Review::default, record(Possible, false));
+    let none = Review::default;
+    let mut cascade = record(Possible, false);
     cascade.changes[0].is_sparse = true;
     assert_eq!(outcome(&cascade, &none(), &sink(none())), "f [Repair]");
     assert_eq!(outcome(&cascade, &none(), &sink(Review { differed: 11, ..none() })), "f [Repair]");
@@ -122,7 +128,8 @@ fn a_sparse_change_is_repaired_without_sending_the_rows() {
 
 #[test]
 fn only_a_resynchronization_lifts_a_hold() {
-    let (none, held) = (Review::default, record(Likely, true));
+    let none = Review::default;
+    let held = record(Likely, true);
     assert_eq!(outcome(&held, &none(), &[]), "D []");
     assert_eq!(outcome(&held, &Review { dismissed: 10, ..none() }, &sink(Review { settled: 11, ..none() })), "D []");
     assert_eq!(outcome(&held, &Review { sent: 10, ..none() }, &sink(none())), "f [Repair]");
@@ -169,7 +176,8 @@ fn a_gap_gets_three_limited_repairs_and_one_snapshot() {
     let sinks = sink(Review::default()).map(|sink| KeyedSink { gap_end_offset: Some(5), ..sink });
     assert_eq!(outcome(&record(Likely, true), &Review::default(), &sinks), "D []", "the table is held");
     let outcomes = [("public.a".to_owned(), Outcome { verdict: Verdict::Different, ..Outcome::default() })].into();
-    let (mut schedule, mut actions) = (Schedule::default(), Vec::new());
+    let mut schedule = Schedule::default();
+    let mut actions = Vec::new();
     for now in (0..200).map(Duration::from_secs) {
         schedule.observe("shop", assess(&record(Likely, false), &Review::settled(10), &sinks).steps);
         let Some(batch) = schedule.next("shop", |_| true, now) else { continue };
@@ -187,9 +195,7 @@ fn a_gap_gets_three_limited_repairs_and_one_snapshot() {
 fn a_later_migration_does_not_lift_the_limit_of_an_open_gap() {
     let mut record = record(Likely, false);
     record.changes[0].removes_rows = true;
-    record
-        .changes
-        .push(Change { revision: 5, ..Change::new(Likely, levada_table_sync::history::GAP, "changes are missing") });
+    record.changes.push(Change { revision: 5, ..Change::new(Likely, ChangeSubject::Gap, "changes are missing") });
     for (settled, gap_end_offset, is_lifted) in [(4, None, false), (5, Some(1), false), (5, None, true)] {
         let sinks = sink(Review::settled(settled)).map(|sink| KeyedSink { gap_end_offset, ..sink }).into();
         let facts =

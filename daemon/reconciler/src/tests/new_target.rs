@@ -2,6 +2,7 @@
 
 use super::world::{Preset, World};
 use crate::{consumers::Consumers, log_plan::LogPlan, new_target::adopt_gaps, *};
+use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     Review,
     change::{Certainty, Change, LogRepair},
@@ -51,7 +52,7 @@ fn a_table_that_cannot_be_read_in_chunks_is_truncated() {
 #[test]
 fn the_rows_precede_a_comparison_and_do_not_replace_it() {
     let mut facts = facts(&late());
-    let change = Change::new(Certainty::Likely, "rewritten", "");
+    let change = Change::new(Certainty::Likely, ChangeSubject::Rewritten, "");
     facts.record.changes = vec![Change { revision: 5, log_repair: Some(LogRepair::Compare), ..change }];
     facts.record.revision = 5;
 

@@ -2,6 +2,7 @@
 
 use crate::*;
 use levada_connector_api::Severity;
+use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     FailedAttempt, Review, TableRecord,
     change::{
@@ -11,7 +12,7 @@ use levada_table_sync::{
 };
 
 fn record(certainty: Certainty) -> TableRecord {
-    let change = Change { revision: 10, ..Change::new(certainty, "", "it moved") };
+    let change = Change { revision: 10, ..Change::new(certainty, ChangeSubject::Rewritten, "it moved") };
     TableRecord { table: "public.a b".to_owned(), changes: vec![change], ..TableRecord::default() }
 }
 
@@ -85,7 +86,8 @@ fn a_dismissal_covers_only_the_changes_and_differences_before_it() {
 fn the_advice_allows_the_deletes_that_the_copies_need() {
     let differing = |rows| sink(Review { differed: 11, max_deletes: Some(rows), ..Review::default() });
     let repaired = sink(Review { settled: 12, ..differing(900).review });
-    let (mut record, sinks) = (record(Likely), [differing(200), differing(30), repaired]);
+    let mut record = record(Likely);
+    let sinks = [differing(200), differing(30), repaired];
     let assessment = assess(&record, &Review::default(), &sinks);
     let mut causes = messages(&assessment, Severity::Degraded);
     causes.push(OutdatedCopy::by_sink(&[assessment.report])["copy"][0].diagnostic("shop", "copy").to_string());
@@ -128,17 +130,19 @@ fn an_equal_copy_does_not_close_a_change_that_files_lack() {
 
 #[test]
 fn a_risk_is_only_a_finding_of_files_and_a_reload_leaves_only_its_lost_history() {
-    use levada_table_sync::{change::CONVERTED, history::GAP};
+    use ChangeSubject::{Cascade, Converted, Gap};
 
+    let added = || ChangeSubject::AddedColumn("a".into());
     for (subjects, is_reloaded_after_gap, expected) in [
-        (["cascade", CONVERTED], true, "f"),
-        (["added a", CONVERTED], true, "D"),
-        (["added a", GAP], true, "-"),
-        ([GAP, "added a"], true, "D"),
-        (["cascade", GAP], false, "D"),
+        ([Cascade, Converted], true, "f"),
+        ([added(), Converted], true, "D"),
+        ([added(), Gap], true, "-"),
+        ([Gap, added()], true, "D"),
+        ([Cascade, Gap], false, "D"),
     ] {
         let change = |(revision, subject)| Change { revision, ..Change::new(Likely, subject, "it moved") };
-        let record = TableRecord { changes: (1..).zip(subjects).map(change).collect(), ..TableRecord::default() };
+        let record =
+            TableRecord { changes: (1..).zip(subjects.clone()).map(change).collect(), ..TableRecord::default() };
         let logs =
             vec![ChangeLog { name: "lake".to_owned(), is_direct: true, is_reloaded_after_gap, ..ChangeLog::default() }];
 
@@ -146,7 +150,7 @@ fn a_risk_is_only_a_finding_of_files_and_a_reload_leaves_only_its_lost_history()
 
         assert_eq!(shown(&assessment), expected, "{subjects:?}");
         assert_eq!(assessment.settlement.is_some(), expected == "-", "{subjects:?}");
-        let is_reloaded = is_reloaded_after_gap && subjects.contains(&GAP);
+        let is_reloaded = is_reloaded_after_gap && subjects.contains(&Gap);
         assert_eq!(assessment.lost_history.len(), usize::from(is_reloaded), "{subjects:?}");
     }
 }

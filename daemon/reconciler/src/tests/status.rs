@@ -43,7 +43,8 @@ fn each_table_has_its_own_state() {
     let expected =
         [TableState::Streaming, TableState::Stopped, TableState::Dropped, TableState::Stopped, TableState::Waiting];
     assert_eq!(states, expected.into_iter().zip([Some(3), None, None, None, None]).collect::<Vec<_>>());
-    let (waits_for, cause) = (Some(Stage::Comparison), Some("it was rewritten".to_owned()));
+    let waits_for = Some(Stage::Comparison);
+    let cause = Some("it was rewritten".to_owned());
     facts
         .freshness
         .insert("public.a".to_owned(), CopyFreshness { age_ms: 9, waits_for, cause, ..CopyFreshness::default() });

@@ -1,6 +1,6 @@
 //! Turns the change of a row into events. This is the hot path: a row is decoded once, into the memory of its batch.
 
-use super::capture::Capture;
+use super::state::capture::Capture;
 use crate::{
     event::Moment,
     pgoutput::Tuple,
@@ -59,7 +59,8 @@ impl<'a> Change<'a> {
         owner: &Bytes,
         moment: &Moment,
     ) -> Result<(), RowError> {
-        let (emitter, batch) = (&mut capture.output.emitter, &mut capture.output.batch);
+        let emitter = &mut capture.output.emitter;
+        let batch = &mut capture.output.batch;
         let records = batch.records.len();
         let mut is_later_value = false;
         let incomplete = match self {

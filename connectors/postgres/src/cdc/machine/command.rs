@@ -4,11 +4,12 @@
 //! stream receives no further message until it has no command left.
 
 use super::{
-    commits::DatabaseSnapshot,
-    incomplete::{ReselectRequest, Reselected},
-    members::Member,
-    output::Delivery,
+    events::{
+        incomplete::{ReselectRequest, Reselected},
+        output::Delivery,
+    },
     part::{Arrival, Opening, PartCommand},
+    state::{commits::DatabaseSnapshot, members::Member},
     uncommitted::SpillCommand,
 };
 use crate::{

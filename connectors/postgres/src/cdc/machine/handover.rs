@@ -1,6 +1,6 @@
 //! The task's side of the queue: turns deliveries into the runtime's batches, and tracks where the next reader resumes.
 
-use super::{output::Delivery, table_schemas::StoredSchemas};
+use super::{events::output::Delivery, state::table_schemas::StoredSchemas};
 use crate::{
     config::SourceConfig,
     error::Error,

@@ -1,10 +1,10 @@
 //! With a preset, keeps the records that exceed their topics' limits out of the deliveries, so that other tables continue.
 
 use super::{
-    capture::Capture,
     command::Command,
-    output::RowOrigin,
+    events::output::RowOrigin,
     part::{Arrival, PartPlan},
+    state::capture::Capture,
 };
 use crate::{catalog::TableId, error::Result};
 use levada_connector_api::{Bytes, SourceRecord, Value, packed::PolledRecord, verify::REPAIR_HEADER};
@@ -21,7 +21,8 @@ fn topic_of(record: &PolledRecord) -> &Arc<str> {
 /// The lookup that [`check_rows`] needs for the rows of a part.
 pub(super) fn lookup_for(capture: &Capture, plan: &PartPlan, arrival: &Arrival) -> Option<Command> {
     let (Arrival::Rows(lines) | Arrival::End { lines, .. }) = arrival else { return None };
-    let (table, bytes) = (&plan.source.table, lines.iter().map(Bytes::len).max()?);
+    let table = &plan.source.table;
+    let bytes = lines.iter().map(Bytes::len).max()?;
     (capture.config.preset.name.is_some() && capture.record_limits.is_missing(&table.topic, bytes))
         .then(|| Command::FindRecordLimit(Arc::clone(&table.topic)))
 }
@@ -55,7 +56,8 @@ pub(super) fn check_delivery(capture: &mut Capture, command: &mut Command) -> Op
 
     let mut found = Vec::new();
     for (index, record) in records.iter().enumerate() {
-        let (topic, size) = (topic_of(record), limits.record_size(record));
+        let topic = topic_of(record);
+        let size = limits.record_size(record);
         if limits.is_missing(topic, size) {
             return Some(Command::FindRecordLimit(Arc::clone(topic)));
         }

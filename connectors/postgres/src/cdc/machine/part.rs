@@ -5,10 +5,8 @@
 //! and that their snapshots see none of the changes which follow.
 
 use super::{
-    commits::DatabaseSnapshot,
     ranges::{Heap, Range, TablePlan},
-    tables::KeyCursor,
-    transactions::Transaction,
+    state::{commits::DatabaseSnapshot, tables::KeyCursor, transactions::Transaction},
 };
 use crate::{
     catalog::TableInfo,
@@ -198,7 +196,8 @@ impl Part {
         if let (Selection::After { cursor, .. }, Some(line)) = (&self.plan.selection, lines.last()) {
             let last =
                 self.plan.source.table.key_places().iter().map(|place| line_field(line, *place).unwrap_or_default());
-            let (last, rows) = (Some(last.collect()), cursor.rows + lines.len() as u64);
+            let last = Some(last.collect());
+            let rows = cursor.rows + lines.len() as u64;
             self.cursor = (greatest.is_some() && last != greatest).then_some(KeyCursor { last, greatest, rows });
         }
     }
@@ -231,7 +230,7 @@ pub(crate) enum Arrival {
         until: u64,
         is_flushed: bool,
     },
-    /// That plan does not fit, or the table could not be opened at once. No row was read.
+    /// The plan of the part does not fit, or the table could not be opened at once. No row was read.
     Outdated,
     /// Lines for about one batch.
     Rows(Vec<Bytes>),

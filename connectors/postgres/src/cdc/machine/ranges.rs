@@ -9,7 +9,7 @@
 //!
 //! It does not show deleted rows. The stream must deliver every change since the first attempt.
 
-use super::planner::Planner;
+use super::events::planner::Planner;
 use crate::{
     catalog::TableInfo,
     offset::{END_PAGE, PageProgress},
@@ -138,7 +138,8 @@ impl Ranges {
             sessions => pages.div_ceil(sessions * RANGES_PER_SESSION).clamp(MIN_PAGES, MAX_PAGES),
         };
         // The finished pages come last, so that every attempt adds to the progress, however short it is.
-        let (mut waiting, mut finished) = (VecDeque::new(), VecDeque::new());
+        let mut waiting = VecDeque::new();
+        let mut finished = VecDeque::new();
         for heap in &heaps {
             // A range is in one transaction of the topic, which has to fit on the node's disk.
             let size = if version < RANGE_VERSION { size } else { size.min(MAX_PAGES / heap.weight()).max(1) };
@@ -188,7 +189,8 @@ impl Ranges {
 
 /// The ranges of at most `size` pages in an interval of a heap.
 fn cut(heap: &Heap, pages: std::ops::Range<u64>, size: u64, written_since: Option<u64>) -> impl Iterator<Item = Range> {
-    let (used_end, interval_end) = (pages.end.min(heap.pages), pages.end);
+    let used_end = pages.end.min(heap.pages);
+    let interval_end = pages.end;
     (pages.start..used_end).step_by(usize::try_from(size).unwrap_or(usize::MAX)).map(move |from| {
         let to = if from + size < used_end { from + size } else { interval_end };
         Range { heap: Some(heap.clone()), from, to: (to < END_PAGE).then_some(to), written_since }
@@ -217,7 +219,8 @@ mod tests {
     /// Each range as `file:from-to`, with a `+` if it reads only newer rows.
     fn divide(sizes: &[(u32, u64)], progress: &PageProgress, sessions: usize, version: u32) -> String {
         let text = |range: &Range| {
-            let (file, to) = (range.heap.as_ref().map_or(0, |heap| heap.file), range.to.map(|to| to.to_string()));
+            let file = range.heap.as_ref().map_or(0, |heap| heap.file);
+            let to = range.to.map(|to| to.to_string());
             let newer = if range.written_since == Some(progress.xmin) { "+" } else { "" };
             format!("{file}:{}-{}{newer}", range.from, to.unwrap_or_default())
         };

@@ -5,23 +5,32 @@
 //! During a blocking snapshot the WAL position does not move, and neither does the one in the offsets. Concurrent
 //! commits are streamed after the rows, so each row's last event is its final state.
 
-use super::{
-    capture::Capture,
-    changes::Change,
-    chunk::{self, Chunks, Planned},
-    command::{Command, Query},
+pub(super) mod chunk;
+mod commit_wait;
+mod division;
+pub(super) mod joins;
+mod lines;
+pub(super) mod loads;
+pub(super) mod mirror_read;
+mod read_failures;
+mod read_requests;
+mod table_load;
+
+use self::{
+    chunk::{Chunks, Planned},
     commit_wait::CommitWait,
-    commits::PendingCommits,
     loads::{ChangeOrder, Loads},
-    members::Member,
     mirror_read::MirrorReads,
-    now::Now,
-    output::Notice,
-    part::{Arrival, Opening, Part, PartCommand, PartRequest},
     read_failures::classify,
     read_requests::{Requests, table_of},
-    tables::Obstacle,
-    transactions::Transaction,
+};
+use super::{
+    changes::Change,
+    command::{Command, Query},
+    events::output::Notice,
+    now::Now,
+    part::{Arrival, Opening, Part, PartCommand, PartRequest},
+    state::{capture::Capture, commits::PendingCommits, members::Member, tables::Obstacle, transactions::Transaction},
 };
 use crate::{
     error::{Error, LOCK_NOT_AVAILABLE, Result},

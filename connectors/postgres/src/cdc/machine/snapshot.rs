@@ -3,12 +3,14 @@
 //! The shell opens the snapshot's transaction and starts with [`Snapshot::begin`]. Each command names the method that
 //! takes its result, and that method returns the next command.
 
+pub(super) mod full_read;
+
+use self::full_read::FullRead;
 use super::{
-    capture::Capture,
-    full_read::FullRead,
+    events::output::Notice,
     now::{Now, WallTime},
-    output::Notice,
     ranges::TablePlan,
+    state::capture::Capture,
 };
 use crate::{
     catalog::{TableId, TableInfo},
@@ -120,7 +122,8 @@ impl Snapshot {
         let chosen: Vec<_> = tables.iter().map(|(oid, _)| *oid).collect();
         narrow_covered(capture, captured, &chosen);
         let filters = tables.into_iter().filter_map(|(oid, filter)| Some((oid, filter?))).collect();
-        let (unplanned, plans) = (VecDeque::new(), VecDeque::new());
+        let unplanned = VecDeque::new();
+        let plans = VecDeque::new();
         Self { first: None, moment, version, xmin: 0, chosen, filters, unplanned, plans }
     }
 
@@ -193,7 +196,8 @@ impl Snapshot {
         if let Some(info) = self.unplanned.pop_front() {
             return SnapshotCommand::Plan(Box::new(info));
         }
-        let (plans, sessions) = (std::mem::take(&mut self.plans), capture.sessions());
+        let plans = std::mem::take(&mut self.plans);
+        let sessions = capture.sessions();
         SnapshotCommand::Copy(Box::new(FullRead::new(
             plans,
             sessions,
@@ -219,7 +223,8 @@ impl Snapshot {
             table_schemas.before_snapshot(&info, opening.sees_upto.0, &self.moment, planner, output);
         }
         if capture.ledger.members.take_truncation(&info.id.to_string()) {
-            let (output, moment) = (&mut capture.output, Moment { micros: time.micros(), ..self.moment.clone() });
+            let output = &mut capture.output;
+            let moment = Moment { micros: time.micros(), ..self.moment.clone() };
             output.emitter.set_time(time.0);
             output.truncate(&table, &moment, None);
         }

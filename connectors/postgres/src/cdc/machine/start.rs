@@ -3,18 +3,25 @@
 //! The shell starts with [`StartCommand::FindHolder`]. Each command names the method that takes its result, and that
 //! method returns the next command. The methods are in the order in which a start calls them.
 
-use super::{
-    capture::Capture,
-    commits::PendingCommits,
+pub(super) mod decision;
+pub(super) mod gap;
+
+use self::{
+    decision::{course, mirror_course, recovery},
     gap::{GapDecision, ServerFacts, end_of_timeline, evaluate},
+};
+use super::{
     handover::Restart,
-    ledger::Ledger,
-    members::{Member, Members},
     now::{Now, WallTime},
     snapshot::{Snapshot, SnapshotOpening, SnapshotSlot},
-    start_plan::{StartPlan, course, mirror_course, recovery},
-    stream::Stream,
-    throttle::ReadThrottle,
+    state::{
+        capture::Capture,
+        commits::PendingCommits,
+        ledger::Ledger,
+        members::{Member, Members},
+        start_plan::StartPlan,
+    },
+    stream::{Stream, throttle::ReadThrottle},
 };
 use crate::{
     catalog::{Holder, SlotState, TableId, TableInfo},
@@ -285,8 +292,10 @@ impl Start {
 
     /// Decides on the plan. Fails if changes are missing, and nothing allows the source to continue without them.
     fn decide(&mut self, time: WallTime) -> Result<StartCommand> {
-        let (config, Inspection { server, slot, .. }) = (&self.capture.config, &self.inspection);
-        let (name, is_mirror) = (&config.streaming.slot_name, config.preset.is_mirror());
+        let config = &self.capture.config;
+        let Inspection { server, slot, .. } = &self.inspection;
+        let name = &config.streaming.slot_name;
+        let is_mirror = config.preset.is_mirror();
         let strategy = if is_mirror { MismatchStrategy::TrustSlot } else { config.streaming.mismatch };
         let decision = self.stored().map(|at| evaluate(name, at, slot.as_ref(), server, strategy, time.micros()));
         if is_mirror {

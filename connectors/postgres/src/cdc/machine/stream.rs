@@ -7,30 +7,46 @@
 //! 3. After each of these, it executes every [`Stream::next_command`], and passes the results to
 //!    [`Stream::handle_response`].
 
-use super::{
-    capture::Capture,
-    changes::Change,
+mod chores;
+pub(super) mod feedback;
+mod frame_copier;
+mod grouping;
+pub(super) mod mirror;
+mod mirror_routes;
+mod mirror_tables;
+mod overlap;
+mod relations;
+mod rows;
+pub(super) mod scan_pacer;
+mod signals;
+pub(super) mod throttle;
+
+use self::{
     chores::{Chore, ROUND},
-    command::{Channel, Command, MirrorResponse, Query, Response},
-    commits::PendingCommits,
     frame_copier::FrameCopier,
     grouping::Grouping,
-    joins::Joins,
-    loads::ChangeOrder,
-    members::Member,
     mirror::Mirror,
     mirror_routes::Route,
-    now::{Now, WallTime},
-    output::{Delivery, RowOrigin},
     overlap::Overlap,
-    oversized,
-    reads::{self, Reads},
     relations::{Relations, WaitingRow},
     signals::Signals,
-    tables::{IncrementalProgress, Method},
     throttle::ReadThrottle,
+};
+use super::{
+    changes::Change,
+    command::{Channel, Command, MirrorResponse, Query, Response},
+    events::output::Delivery,
+    now::{Now, WallTime},
+    oversized,
+    reads::{self, Reads, joins::Joins},
+    state::{
+        capture::Capture,
+        commits::PendingCommits,
+        members::Member,
+        tables::{IncrementalProgress, Method},
+        transactions::{Transaction, Transactions},
+    },
     timers::Timers,
-    transactions::{Transaction, Transactions},
     uncommitted::{Replayed, Routed, Uncommitted},
 };
 use crate::{
@@ -39,7 +55,7 @@ use crate::{
     lsn::Lsn,
     net::Frame,
     pgoutput::{Message, Relation},
-    table::{RowError, RowSource, Table},
+    table::Table,
 };
 use levada_connector_api::Bytes;
 use levada_table_sync::{consistency::Boundary, source::reader::PartId};
@@ -203,7 +219,8 @@ impl Stream {
         if self.waits_for_numbers(lsn, owner, &message, now) {
             return Ok(());
         }
-        let (capture, time) = (&mut self.capture, now.wall);
+        let capture = &mut self.capture;
+        let time = now.wall;
         capture.output.emitter.set_time(time.0);
         match message {
             Message::Begin { commit, commit_micros, xid } => {
@@ -289,109 +306,6 @@ impl Stream {
             Route::Table(table) => Some(table),
             Route::Dropped | Route::Unnumbered(_) => None,
         })
-    }
-
-    /// Advances the position to a change, and emits its events unless they are skipped.
-    fn change(&mut self, lsn: u64, owner: &Bytes, oid: u32, change: Change<'_>) -> Result<()> {
-        self.change_count += 1;
-        let (table, capture) = (self.table(oid)?, &mut self.capture);
-        self.relations.note_partition(capture, oid, !matches!(change, Change::Truncate));
-        let (xid, commit) = self.transactions.open.as_ref().map(|open| (open.xid, open.commit)).unzip();
-        if table
-            .as_ref()
-            .zip(change.after())
-            .is_some_and(|(table, row)| table.mirrored.is_none() && !table.labels.have(row))
-            && let Some(command) = self.relations.relabel(oid, xid, WaitingRow { lsn, message: owner.clone() })
-        {
-            self.commands.push_back(command);
-            return Ok(());
-        }
-        if let Some(table) = &table
-            && self.reads.before_change(capture, table, &change, self.transactions.open.as_ref()) != ChangeOrder::Now
-        {
-            self.waiting_change = Some(WaitingRow { lsn, message: owner.clone() });
-            return Ok(());
-        }
-        if self.transactions.was_sent(lsn) {
-            return Ok(());
-        }
-        if capture.table_schemas.has_announcements() {
-            let (at, moment) = ((commit.unwrap_or(0), lsn), self.transactions.moment(&capture.ledger.log, lsn));
-            if let Err(rejection) =
-                capture.table_schemas.before_row(oid, at, &moment, &capture.planner, &mut capture.output)
-            {
-                self.rejection = Some(rejection);
-                self.commands.push_back(Command::Deliver);
-                return Ok(());
-            }
-        }
-        capture.ledger.log.pass_change(lsn, change.kind());
-        if let Change::Insert(row) = change
-            && self.signals.row(oid, row)?
-        {
-            self.commands.extend(self.signals.apply(capture, &mut self.reads));
-        }
-        let Some(table) = table.filter(|table| !self.overlap.skips(oid, table, &change)) else { return Ok(()) };
-        if self.overlap.has_exceptions() {
-            // The overlap's exceptions are not stored in the offset, so no change may be skipped after a restart.
-            capture.ledger.covered = None;
-        }
-        let moment = self.transactions.moment(&capture.ledger.log, lsn);
-        self.emit(oid, change, table, owner, &moment)
-    }
-
-    /// Emits the events of a change. A mirror sends a column as text once it has a value that its schema cannot hold. If
-    /// that does not help, only this table stops: its reload fails on the same row, and reports it.
-    fn emit(
-        &mut self,
-        oid: u32,
-        change: Change<'_>,
-        mut table: Arc<Table>,
-        owner: &Bytes,
-        moment: &Moment,
-    ) -> Result<()> {
-        let (records, bytes) = (self.capture.output.batch.records.len(), self.capture.output.batch.bytes);
-        while let Err(error) = change.emit(&mut self.capture, &table, owner, moment) {
-            let Some((mirror, own)) = self.mirror.as_mut().zip(table.mirrored.as_ref()) else {
-                if let Some(relaxed) = self.relations.relax(&self.capture, oid, &error) {
-                    table = relaxed;
-                    continue;
-                }
-                return self.capture.output.bad_row_of(&table.id, RowOrigin::Stream, &error);
-            };
-            if own.source == RowSource::Skipped {
-                self.capture.output.warn(format!("only mirroring sinks get a change, by a reload: {error}"));
-                break;
-            }
-            if !self.capture.planner.make_textual(&table, &error) {
-                if !matches!(error, RowError::Null { .. }) && self.capture.output.bad_row(&error).is_ok() {
-                    break;
-                }
-                self.capture.planner.copies.doubt(oid.into());
-            }
-            mirror.routes.forget(oid);
-            mirror.wake();
-            let Some(skipped) = self.table(oid)? else { break };
-            table = skipped;
-        }
-        if let Some(deletes) = self.capture.planner.copies.streamed_deletes(oid.into())
-            && !matches!(change, Change::Update(None, _))
-        {
-            let key = |row| table.tuple_key(row, change.before());
-            deletes.changed(change.before().and_then(key), change.after().and_then(key));
-        }
-        let batch = &mut self.capture.output.batch;
-        match table.mirrored.as_ref().map(|own| own.source) {
-            Some(RowSource::Skipped) => {}
-            Some(_) if table.key_schema().is_none() => {
-                let added = batch.bytes - bytes;
-                self.reads.mirrored.postpone(batch, records, added, oid, &change);
-            }
-            // An update without an event does not replace the row that is being read.
-            _ if matches!(change, Change::Update(..)) && batch.records.len() == records => {}
-            _ => self.reads.changed(oid, &table, &change, owner, self.transactions.open.as_ref()),
-        }
-        Ok(())
     }
 
     /// Handles a keepalive: the server has sent everything up to `end`.
@@ -664,7 +578,8 @@ impl Stream {
             }
             Response::Mirror(response) => return self.mirror_responded(response, now),
             Response::Reselected(read) => {
-                let (copies, from) = (&capture.planner.copies, self.delivered_commit);
+                let copies = &capture.planner.copies;
+                let from = self.delivered_commit;
                 let may_lack_rows = |oid: u32| copies.fed_by(oid.into()).is_some_and(|copy| copy.may_lack_rows(from));
                 // A read relies on complete events for the rows that change meanwhile.
                 let is_read =

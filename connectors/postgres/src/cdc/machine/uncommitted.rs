@@ -121,7 +121,8 @@ impl Replay {
 
 fn take_message(block: &mut Bytes) -> Option<(u64, u32, Bytes)> {
     let length = block.try_get_u32().ok()? as usize;
-    let (lsn, xid) = (block.try_get_u64().ok()?, block.try_get_u32().ok()?);
+    let lsn = block.try_get_u64().ok()?;
+    let xid = block.try_get_u32().ok()?;
     (length <= block.len()).then(|| (lsn, xid, block.split_to(length)))
 }
 
@@ -142,7 +143,8 @@ pub(super) struct Uncommitted {
 
 impl Uncommitted {
     pub(super) fn new() -> Self {
-        let (transactions, wanted) = (HashMap::new(), HashMap::new());
+        let transactions = HashMap::new();
+        let wanted = HashMap::new();
         Self { commands: VecDeque::new(), block_bytes: BLOCK_BYTES, transactions, open: None, wanted, replay: None }
     }
 
@@ -277,7 +279,8 @@ mod tests {
     fn drops_rows_of_uncaptured_tables() {
         let mut uncommitted = Uncommitted::new();
         let insert = |oid: u8| [b"I\0\0\0\x07\0\0\0", &[oid][..], b"N\0\0"].concat();
-        let (wanted, other) = (relation(7, 1, "wanted"), relation(7, 2, "other"));
+        let wanted = relation(7, 1, "wanted");
+        let other = relation(7, 2, "other");
         keep(&mut uncommitted, &[b"S\0\0\0\x07", &wanted, &other, &insert(1), &insert(2), &insert(3), b"E"]);
         let kept: Vec<_> = committed(&mut uncommitted, 7).iter().map(|message| (message[0], message[4])).collect();
         // Rows of a table that was not announced are kept, because they may be needed.

@@ -162,7 +162,8 @@ impl Cut {
 
     /// The values of its records, which must be written in one transaction.
     pub fn into_values(self) -> Vec<Vec<u8>> {
-        let (mut values, mut pending) = (Vec::new(), vec![self]);
+        let mut values = Vec::new();
+        let mut pending = vec![self];
         while let Some(mut cut) = pending.pop() {
             (cut.part, cut.is_continued) = (values.len() as u32, !pending.is_empty());
             let value = serde_json::to_vec(&cut).unwrap_or_default();

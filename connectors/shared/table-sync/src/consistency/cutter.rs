@@ -106,7 +106,8 @@ impl Cutter {
         if !self.is_between || (!is_full && self.unreviewed.is_empty()) {
             return;
         }
-        let (unreviewed, mut tables) = (std::mem::take(&mut self.unreviewed), BTreeMap::new());
+        let unreviewed = std::mem::take(&mut self.unreviewed);
+        let mut tables = BTreeMap::new();
         let copies: Vec<_> = if is_full {
             self.copies.values().collect()
         } else {

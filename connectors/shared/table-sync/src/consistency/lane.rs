@@ -172,7 +172,8 @@ impl<R: Record> Lane<R> {
     }
 
     pub(super) fn take_flow(&mut self, topic: &Arc<str>) -> Option<Flow> {
-        let (seek, is_paused) = (self.seek.take(), self.is_blocked || self.is_evicted || self.bytes >= LANE_BYTES);
+        let seek = self.seek.take();
+        let is_paused = self.is_blocked || self.is_evicted || self.bytes >= LANE_BYTES;
         (std::mem::replace(&mut self.is_paused, is_paused) != is_paused || seek.is_some()).then(|| Flow {
             topic: Arc::clone(topic),
             seek,

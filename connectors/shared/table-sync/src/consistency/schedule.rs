@@ -25,7 +25,7 @@ pub type Obstacles = BTreeMap<Arc<str>, Reason>;
 /// What a target has stored with its last cut.
 #[derive(Clone, Debug, Default)]
 pub struct Stored {
-    /// That cut.
+    /// The last cut that the target has applied.
     pub bookmark: Bookmark,
     /// The topics, each with the reason why it was out of step.
     pub tables: BTreeMap<String, Option<Reason>>,
@@ -73,7 +73,7 @@ pub enum Blame {
     Nobody,
     /// The table of this topic.
     Topic(Arc<str>),
-    /// One of those that it has written.
+    /// One of the tables that the sink has written.
     Written,
 }
 
@@ -221,7 +221,8 @@ impl<R: Record> Schedule<R> {
 
     fn changed_tables(&self, obstacles: &Obstacles) -> BTreeMap<String, Membership> {
         let changed = |(topic, table): (&String, &Membership)| {
-            let (lane, reasons) = (self.lanes.get(&**topic)?, [obstacles.get(&**topic).copied(), table.reason]);
+            let lane = self.lanes.get(&**topic)?;
+            let reasons = [obstacles.get(&**topic).copied(), table.reason];
             let reason = reasons.into_iter().flatten().find(|reason| reason.excludes() != lane.is_member);
             let reason = reason.or((!lane.is_member).then_some(Reason::CatchingUp));
             let is_same = |old: &Membership| {

@@ -29,7 +29,7 @@ pub struct Finding {
 pub enum SequenceValue {
     /// As its counterpart in the source.
     Position(Name, Position),
-    /// The same, unless it has handed out later values, which rows outside the mirror may have.
+    /// As its counterpart in the source, unless it has handed out later values, which rows outside the mirror may have.
     AtLeast(Name, Position),
     /// Past the values of this table's column, because it has no counterpart.
     PastColumn(Name, (Name, String)),

@@ -37,7 +37,7 @@ pub(super) struct Matching {
     pub counterparts: BTreeMap<usize, Counterpart>,
     /// The target's objects that it must not have.
     pub extras: BTreeSet<usize>,
-    /// The other differences.
+    /// The differences that need no change of the target.
     pub notes: Vec<Finding>,
     pub target_graph: Graph,
 }

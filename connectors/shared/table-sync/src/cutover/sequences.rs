@@ -127,11 +127,13 @@ impl Comparison {
             obstacle.remedies.extend(own.grant.as_ref().map(|grant| Remedy::sql("run in the source", grant)));
             return self.obstacles.push(obstacle);
         };
-        let (least, greatest) = (i128::from(other.range.0), i128::from(other.range.1));
+        let least = i128::from(other.range.0);
+        let greatest = i128::from(other.range.1);
         if (least..=greatest).contains(&position.value) {
             self.set(other, value(other.name.clone(), position));
         } else {
-            let (name, value) = (&other.name, position.value);
+            let name = &other.name;
+            let value = position.value;
             let text =
                 format!("the target's sequence {name} cannot take the value {value}; widen its type or its range");
             self.obstacles.push(Diagnostic::stalled(text));

@@ -25,7 +25,7 @@ pub struct Index {
     pub name: String,
     /// The numbers of its columns, in its order.
     pub columns: Vec<i32>,
-    /// Those of them that it sorts in descending order.
+    /// The numbers of the columns that it sorts in descending order.
     #[serde(skip_serializing_if = "is_default")]
     pub descending: Vec<i32>,
     /// Whether the source accepts values that are too long for an entry of PostgreSQL's B-tree.

@@ -99,7 +99,8 @@ impl Layout {
         if present.is_none() && !self.sent().zip(&announced.columns).all(is_alike) {
             return None;
         }
-        let (is_dropped, present) = (present.is_none(), present.unwrap_or(self));
+        let is_dropped = present.is_none();
+        let present = present.unwrap_or(self);
         let numbers = self.numbers(announced.columns.len(), present)?;
         let has_same_key = match &announced.identity {
             // Complete old rows do not show whether the key existed at their time.
@@ -142,10 +143,13 @@ impl Layout {
     /// their numbers.
     fn numbers(&self, count: usize, present: &Self) -> Option<Vec<i32>> {
         let of = |layout: &Self| layout.sent().map(|column| column.number).collect::<BTreeSet<_>>();
-        let (before, mut now) = (of(self), of(present));
+        let before = of(self);
+        let mut now = of(present);
         let added = Vec::from_iter(now.split_off(&self.highest.saturating_add(1)));
-        let (kept, doubtful) = (&before & &now, &before ^ &now);
-        let (open, mut found) = (count.checked_sub(kept.len())?, None);
+        let kept = &before & &now;
+        let doubtful = &before ^ &now;
+        let open = count.checked_sub(kept.len())?;
+        let mut found = None;
         for taken in 0..=open.min(added.len()) {
             let is_interim =
                 |number: &&i32| **number > self.highest && added.get(taken).is_none_or(|next| *number < next);
@@ -216,7 +220,8 @@ pub(crate) mod tests {
 
     #[test]
     fn a_key_must_have_held_at_the_announcement() {
-        let (known, full) = (layout("id a"), Announced { identity: None, ..announced("id a") });
+        let known = layout("id a");
+        let full = Announced { identity: None, ..announced("id a") };
         assert!(known.at(&full, Some(&known), TypeRules::default()).is_some());
         assert!(known.at(&full, Some(&Layout { key_id: 10, ..known.clone() }), TypeRules::default()).is_none());
         assert!(

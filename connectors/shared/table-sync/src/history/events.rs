@@ -1,9 +1,9 @@
 //! Keeps a history in step with what its change log contains, as opposed to what the catalog shows.
 
 use super::{History, MAX_CHANGES};
+use crate::change::ChangeSubject;
 use crate::{
-    change::{Certainty::Likely, Change, MISMATCHED, UNCHECKED},
-    diff::retyped_subject,
+    change::{Certainty::Likely, Change},
     earlier_files::unfollowed_renames,
     identity::Table,
     type_rules::TypeRules,
@@ -12,7 +12,7 @@ use crate::{
 impl History {
     /// Whether it has recorded a change of this column's type that has caused no truncation.
     pub fn is_retyped_in_place(&self, column: &str) -> bool {
-        let subject = retyped_subject(column);
+        let subject = ChangeSubject::RetypedColumn(column.to_string());
         self.changes.iter().any(|change| change.subject == subject && change.certainty < Likely)
     }
 
@@ -52,13 +52,15 @@ impl History {
         let mut changes = Vec::new();
         if !is_reloaded && table.lacks_old_values() && before.is_some_and(|before| before.log.is_none()) {
             let text = "its updates and deletes from before the upgrade may lack the values that identify their rows";
-            changes.push(Change::new(Likely, UNCHECKED, text));
+            changes.push(Change::new(Likely, ChangeSubject::Unchecked, text));
         }
         if mismatch.has_other_key {
-            changes.push(Change::new(Likely, MISMATCHED, "its events had another key for a while"));
+            changes.push(Change::new(Likely, ChangeSubject::Mismatched, "its events had another key for a while"));
         }
         if !is_reloaded {
-            let retyped = |name| Change::new(Likely, MISMATCHED, format!("column {name} had another type for a while"));
+            let retyped = |name| {
+                Change::new(Likely, ChangeSubject::Mismatched, format!("column {name} had another type for a while"))
+            };
             changes.extend(mismatch.retyped.as_ref().map(retyped));
             changes.extend(mismatch.has_lost_partition.then(Change::detached_partition));
             changes.extend(has_unidentified_rows.then(Change::unidentified_rows));

@@ -161,7 +161,8 @@ impl Parser<'_> {
         url.user = url.take("user").or(url.user);
         url.password = url.take("password").or(url.password).or_else(|| self.password.map(str::to_owned));
         url.path = self.decode(&url.path)?;
-        let (written, port) = (self.decode(&url.hosts)?, url.take("port"));
+        let written = self.decode(&url.hosts)?;
+        let port = url.take("port");
         url.hosts = url.take("host").unwrap_or(written);
         if url.hosts.is_empty() || url.hosts.starts_with(':') || url.user.is_none() || url.path.is_empty() {
             return Err(self.invalid("the URL needs a user, a host and a database, as in USER@HOST:PORT/DATABASE"));

@@ -4,7 +4,8 @@ use super::{
     copy_state::{Detachment, Phase, ReloadLimit},
     table_copy::{HoldCause, SeenTable, TableCopy},
 };
-use crate::{change::GONE, format::migration, topics::UsedTopics, type_rules::TypeRules};
+use crate::change::ChangeSubject;
+use crate::{format::migration, topics::UsedTopics, type_rules::TypeRules};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// A scan of the catalog.
@@ -207,7 +208,7 @@ impl<'a> Matcher<'a> {
             "it was dropped, unpublished or renamed to a name that is not captured, and its copy is kept"
         };
         let mut copy = known.ended(cause);
-        copy.history.set_notice(GONE, is_selected(name).then(|| notice.to_owned()), self.now_ms);
+        copy.history.set_notice(ChangeSubject::Gone, is_selected(name).then(|| notice.to_owned()), self.now_ms);
 
         Some(copy)
     }

@@ -1,18 +1,19 @@
 //! What a mirroring source knows of one copy, and how reads, scans and gaps change its state.
 
 use super::copy_state::{Detachment, LastScan, Phase, ReloadLimit, State, UnfinishedRead};
+use crate::change::ChangeSubject;
 use crate::{
     change::{
         Certainty::{Certain, Likely, Notice, Possible},
-        Change, GONE, Unlogged,
+        Change, Unlogged,
     },
-    diff::{added_subject, diff},
+    diff::diff,
     format::{
         Constants, DeleteLimit, Description, Layout, LayoutColumn, Migration, Reload,
         indexes::{Index, KnownIndexes},
         migration,
     },
-    history::{GAP, History},
+    history::History,
     identity::{Column, ColumnId, Table},
     partitions::ProbedFiles,
     type_rules::TypeRules,
@@ -41,7 +42,7 @@ pub struct SeenTable {
     pub indexes: Option<Vec<Index>>,
     /// The values of unmasked columns in the rows that are older than they.
     pub constants: Constants,
-    /// Those of its probed columns that may have values.
+    /// The probed columns that may have values.
     pub filled: BTreeSet<ColumnId>,
     /// What is known of its new files.
     pub probed: ProbedFiles,
@@ -71,10 +72,10 @@ pub(super) enum HoldCause {
 
 impl HoldCause {
     /// The subject of the change that the history stores.
-    fn subject(self) -> &'static str {
+    fn subject(self) -> ChangeSubject {
         match self {
-            Self::Diverged => "diverged",
-            Self::NameTaken => "taken",
+            Self::Diverged => ChangeSubject::Diverged,
+            Self::NameTaken => ChangeSubject::NameTaken,
         }
     }
 
@@ -178,7 +179,7 @@ impl TableCopy {
     }
 
     pub(super) fn has_gap(&self) -> bool {
-        self.history.changes.iter().any(|change| change.subject == GAP)
+        self.history.changes.iter().any(|change| change.subject == ChangeSubject::Gap)
     }
 
     pub(super) fn is_held_for(&self, cause: HoldCause) -> bool {
@@ -350,7 +351,7 @@ impl TableCopy {
         }
         if may_be_discarded && self.has_key() {
             let text = "it was reloaded, and a sink discards a reload that lacks many rows";
-            self.history.add(Change::new(Possible, "reload", text), now_ms);
+            self.history.add(Change::new(Possible, ChangeSubject::Reloaded, text), now_ms);
         }
 
         for change in postponed {
@@ -466,8 +467,9 @@ impl TableCopy {
         }
 
         let constants = seen.constants.0.keys().filter(|number| **number > self.last_scan.highest_column);
-        let subjects: Vec<_> =
-            constants.filter_map(|number| Some(added_subject(&after.column(*number)?.name))).collect();
+        let subjects: Vec<_> = constants
+            .filter_map(|number| Some(ChangeSubject::AddedColumn(after.column(*number)?.name.clone())))
+            .collect();
         for change in &mut changes {
             change.is_constant = change.only_adds_values && subjects.contains(&change.subject);
         }
@@ -552,7 +554,7 @@ impl TableCopy {
 
         if self.state != State::Unread {
             self.forget_evidence_of_deletes();
-            self.history.add(Change::new(Likely, GAP, cause), now_ms);
+            self.history.add(Change::new(Likely, ChangeSubject::Gap, cause), now_ms);
         }
 
         // Rows without a key cannot be repaired in place.
@@ -576,7 +578,7 @@ impl TableCopy {
         self.forget_evidence_of_deletes();
 
         self.history.is_gone = false;
-        self.history.set_notice(GONE, None, now_ms);
+        self.history.set_notice(ChangeSubject::Gone, None, now_ms);
         self.history.add(cause.change(), now_ms);
     }
 
@@ -623,6 +625,6 @@ fn resized_columns(before: &Table, after: &Table, types: TypeRules) -> impl Iter
 
     after.columns.iter().filter(is_resized).map(|Column { name, .. }| {
         let text = format!("the length or precision of column {name} changed");
-        Change::new(Possible, format!("type {name}"), text).unless_empty(after.id)
+        Change::new(Possible, ChangeSubject::RetypedColumn(name.clone()), text).unless_empty(after.id)
     })
 }

@@ -179,7 +179,8 @@ mod tests {
     fn only_rows_that_the_copy_has_and_the_table_lacks_count() {
         // A change is its old and its new key, or `-` for none.
         for (changes, rows) in [("a- bb b- cd", 3), ("-a a-", 0), ("a- -a", 0), ("a- -a a-", 1), ("ab ba", 0)] {
-            let (mut deletes, key) = (StreamedDeletes::default(), |name: u8| (name != b'-').then(|| vec![name]));
+            let mut deletes = StreamedDeletes::default();
+            let key = |name: u8| (name != b'-').then(|| vec![name]);
             for change in changes.split(' ').map(str::as_bytes) {
                 deletes.changed(key(change[0]), key(change[1]));
             }

@@ -4,7 +4,7 @@ use super::{
     server::{A, B, SIGNALS, Write, put},
     world::{NO_DATA, Step, World},
 };
-use crate::cdc::machine::tables::{Obstacle, TableState};
+use crate::cdc::machine::state::tables::{Obstacle, TableState};
 
 fn with_condition(filter: &str) -> String {
     format!(r#"{{"type": "blocking", "data-collections": ["public.a"], "additional-condition": "{filter}"}}"#)

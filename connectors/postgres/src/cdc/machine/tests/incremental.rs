@@ -4,7 +4,7 @@ use super::{
     server::{A, KEYLESS, Write, put},
     world::{NO_DATA, Step, World},
 };
-use crate::cdc::machine::tables::{Obstacle, TableState};
+use crate::cdc::machine::state::tables::{Obstacle, TableState};
 use levada_connector_api::TaskSignal;
 
 fn with_condition(table: &str, filter: &str) -> String {

@@ -42,7 +42,8 @@ impl Event {
         let Some(table) = table.map(str::to_owned) else {
             return Self { text: record.topic.to_string(), mark: String::new(), lsn: 0, record, row: None };
         };
-        let (source, op) = (field(&record.value, 2), text(field(&record.value, 4)).chars().next().unwrap());
+        let source = field(&record.value, 2);
+        let op = text(field(&record.value, 4)).chars().next().unwrap();
         let row = field(&record.value, usize::from(op != 'd'));
         let [id, v] = [0, 1].map(|place| text(field(row, place)).parse().unwrap_or(0));
         let short = match op {
@@ -50,7 +51,8 @@ impl Event {
             'd' => format!("d {table} {id}"),
             _ => format!("{op} {table} {id}={v}"),
         };
-        let (mark, lsn) = (text(field(source, 4)), text(field(source, 12)).parse().unwrap());
+        let mark = text(field(source, 4));
+        let lsn = text(field(source, 12)).parse().unwrap();
         Self { text: short, mark, lsn, record, row: Some((table, op, id, v)) }
     }
 }

@@ -522,7 +522,8 @@ fn relation(oid: u32, added: usize) -> Vec<u8> {
 
 fn change(record: &Record) -> Vec<u8> {
     let tuple = |kind: u8, texts: &[String]| {
-        let (mut tuple, count) = (vec![kind], columns(record.oid, record.added).len());
+        let mut tuple = vec![kind];
+        let count = columns(record.oid, record.added).len();
         tuple.put_u16(count as u16);
         for text in texts {
             tuple.put_u8(b't');

@@ -204,10 +204,12 @@ impl Shell<'_> {
         let time = self.now.wall;
         Ok(match command {
             StartCommand::Inspection => {
-                let (system, end) = (self.server.system.clone(), Lsn(self.server.lsn));
+                let system = self.server.system.clone();
+                let end = Lsn(self.server.lsn);
                 let unpublished = self.setup.unpublished.clone();
                 let server = ServerFacts { system, timeline: 1, end, unpublished, ..ServerFacts::default() };
-                let (slot, captured) = (self.server.slot.map(SlotState::at), captured(&start.capture));
+                let slot = self.server.slot.map(SlotState::at);
+                let captured = captured(&start.capture);
                 start.inspected(Inspection { server, slot, captured, version: VERSION, is_standby: false }, time)?
             }
             StartCommand::LoadSchemas(_) => {
@@ -263,7 +265,8 @@ impl Shell<'_> {
         if self.copy(capture, &mut reading)? {
             return Ok(Some(reading));
         }
-        let (machine, now) = (&mut reading.machine, *self.now);
+        let machine = &mut reading.machine;
+        let now = *self.now;
         loop {
             reading.command = match std::mem::replace(&mut reading.command, SnapshotCommand::End) {
                 SnapshotCommand::Describe(oids) => {
@@ -323,7 +326,8 @@ impl Shell<'_> {
         if jobs.len() < sessions
             && let Some(job) = reader.next_job(self.now.wall)
         {
-            let (oid, least) = (job.plan.info.oid, least_id(job.plan.condition())?);
+            let oid = job.plan.info.oid;
+            let least = least_id(job.plan.condition())?;
             let lines = view.lines(oid, |id, row| id >= least && view.tables[&oid].has(&job.range, row));
             jobs.push((job, lines.into()));
             return Ok(true);
@@ -392,14 +396,16 @@ impl Shell<'_> {
     }
 
     fn query_mirror(&self, streaming: &mut Streaming, query: MirrorQuery) -> MirrorResponse {
-        let (capture, view, end) = (&mut streaming.machine.capture, self.server.view(), self.server.lsn);
+        let capture = &mut streaming.machine.capture;
+        let view = self.server.view();
+        let end = self.server.lsn;
         match query {
             MirrorQuery::Identify(relation) => MirrorResponse::Identified(Some(Box::new(view.identity(relation.oid)))),
             MirrorQuery::Scan(_) => {
                 let see = |(oid, _): (u32, TableId)| capture.planner.see(view.identity(oid)).0;
                 let tables = captured(capture).into_iter().map(see).collect();
-                let (observation, revision) =
-                    (Some(Observation { tables, ..Observation::default() }), Revision::default());
+                let observation = Some(Observation { tables, ..Observation::default() });
+                let revision = Revision::default();
                 MirrorResponse::Scanned(MirrorScan { observation, revision, from: end, until: end })
             }
         }
@@ -481,7 +487,8 @@ impl Shell<'_> {
     }
 
     fn execute(&mut self, streaming: &mut Streaming, command: Command) -> Result<Step> {
-        let (mut step, mut response) = (Step::OtherCommand, None);
+        let mut step = Step::OtherCommand;
+        let mut response = None;
         match command {
             Command::Deliver | Command::Checkpoint => {
                 self.runtime.deliver(streaming.machine.take_delivery(&command, None, *self.now));
@@ -591,7 +598,9 @@ impl Shell<'_> {
     }
 
     fn open_further_part(&self, part: &FurtherPart) -> VecDeque<Arrival> {
-        let (view, oid, until) = (self.server.view(), part.plan.source.info.oid, self.server.lsn);
+        let view = self.server.view();
+        let oid = part.plan.source.info.oid;
+        let until = self.server.lsn;
         let point = ReadPoint { snapshot: view.snapshot.clone(), until };
         let opened = OpenedTable { info: view.info(oid), estimate: 0, point, is_standby: false };
         if self.is_locked || !part.fits(&opened, &view.tables[&oid].heaps()) {
@@ -636,7 +645,8 @@ impl Shell<'_> {
 
 /// What the session of a part sends.
 fn arrivals(view: &View, plan: &PartPlan) -> VecDeque<Arrival> {
-    let (oid, least) = (plan.source.info.oid, least_id(plan.source.filter.as_deref()).unwrap());
+    let oid = plan.source.info.oid;
+    let least = least_id(plan.source.filter.as_deref()).unwrap();
     let table = &view.tables[&oid];
     let lines = match &plan.selection {
         Selection::All => view.lines(oid, |_, _| true),

@@ -118,7 +118,8 @@ impl Simulation {
 
     fn write(&mut self, xid: u32) {
         self.value += 1;
-        let (v, random) = (self.value, &mut self.random);
+        let v = self.value;
+        let random = &mut self.random;
         let [id, from] = [0; 2].map(|_| random.below(12) as i32 + 1);
         let oid = random.pick(&[A, B]).unwrap();
         let (oid, write) = match random.below(40) {

@@ -4,7 +4,7 @@ use super::{
     server::{A, B, KEYLESS, PAGES, Server, Write, put},
     world::{NO_DATA, ONE_BY_ONE, Step, World},
 };
-use crate::cdc::machine::tables::TableState;
+use crate::cdc::machine::state::tables::TableState;
 use serde_json::json;
 use std::time::Duration;
 

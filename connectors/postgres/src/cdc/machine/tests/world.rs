@@ -7,7 +7,7 @@ use super::{
     shell::{Reader, Setup, Shell},
 };
 use crate::{
-    cdc::machine::{Capture, Handover, Now, WallTime, tables::TableState},
+    cdc::machine::{Capture, Handover, Now, WallTime, state::tables::TableState},
     config::SourceConfig,
     error::Result,
     offset::{self, Position},
@@ -186,7 +186,8 @@ impl World {
     }
 
     pub(crate) fn try_settle(&mut self) -> Result<()> {
-        let (mut idle, mut events) = (0, 0);
+        let mut idle = 0;
+        let mut events = 0;
         for _ in 0..100_000 {
             idle += usize::from(self.step()? == Step::Idle);
             if std::mem::replace(&mut events, self.runtime.events.len()) != self.runtime.events.len() {
@@ -210,7 +211,8 @@ impl World {
     /// Returns a table twice: as reconstructed by a consumer that applies every event in order, and as it is on the
     /// server.
     pub(super) fn both(&self, oid: u32) -> (BTreeMap<i32, i32>, BTreeMap<i32, i32>) {
-        let (mut copy, mut staged) = (BTreeMap::new(), BTreeMap::new());
+        let mut copy = BTreeMap::new();
+        let mut staged = BTreeMap::new();
         let topic = format!("p.public.{}", name(oid));
         for event in self.runtime.events.iter().filter(|event| *event.record.topic == *topic) {
             let mark = Reload::of(&event.record.headers);

@@ -84,8 +84,8 @@ fn a_cut_from_before_the_clock_stepped_back_is_not_applied_again() {
 
 #[test]
 fn the_offsets_of_a_deleted_topic_do_not_apply_to_its_successor() {
-    let (mut cutter, mut schedule) =
-        (cutter(1, None), Schedule::new([(Arc::from("s.a"), 0)], &Stored::default(), None));
+    let mut cutter = cutter(1, None);
+    let mut schedule = Schedule::new([(Arc::from("s.a"), 0)], &Stored::default(), None);
     schedule.identify(|_| Some("new".to_owned()));
     schedule.receive("s.a", 0..9, 9);
     schedule.receive_cut(0, full_cut(&mut cutter, "old", 5));
@@ -110,7 +110,8 @@ fn a_table_is_out_of_step_while_its_rows_are_sent_again() {
 
 #[test]
 fn a_failed_lookup_only_postpones_a_full_cut_and_no_lookup_lowers_an_acknowledged_offset() {
-    let (mut cutter, later) = (cutter(1, None), NOW * 100);
+    let mut cutter = cutter(1, None);
+    let later = NOW * 100;
     assert!(cutter.needs_ends());
     full_cut(&mut cutter, "id", 1);
     cutter.acknowledged("s.a", Some(5));

@@ -95,7 +95,8 @@ impl World {
     }
 
     fn restart_source(&mut self) {
-        let (wall_ms, aborted) = (self.below(1 << 30) as i64, self.below(4));
+        let wall_ms = self.below(1 << 30) as i64;
+        let aborted = self.below(4);
         self.logs[aborted].extend([None, None]);
         self.cutter = Cutter::new(
             "s".to_owned(),
@@ -107,14 +108,17 @@ impl World {
 
     /// One transaction of the broker, which may end inside one of the source.
     fn produce(&mut self) {
-        let (table, count) = (self.below(4), if self.has_faults { self.below(8) } else { 0 });
+        let table = self.below(4);
+        let count = if self.has_faults { self.below(8) } else { 0 };
         if self.is_reading[table] || self.fails(20) {
             self.is_reading[table] ^= true;
             let (partition, offset) = self.copy(table);
             self.cutter.checkpoint(&Checkpoint::new(0, Arc::new(partition), offset));
         }
         for _ in 0..count {
-            let (table, is_ddl, is_resent) = (self.below(4), self.fails(60), self.fails(100));
+            let table = self.below(4);
+            let is_ddl = self.fails(60);
+            let is_resent = self.fails(100);
             let offset = self.logs[table].len() as i64;
             self.logs[table].push(Some(Change { offset, transaction: self.transaction + 1, is_ddl }));
             self.cutter.appended();
@@ -143,7 +147,8 @@ impl World {
     }
 
     fn fetch(&mut self, schedule: &mut Schedule<Change>) {
-        let (table, count) = (self.below(5), self.below(8));
+        let table = self.below(5);
+        let count = self.below(8);
         if table == 4 && schedule.wants_cuts() {
             let offsets = self.cut_position..self.cuts.len().min(self.cut_position + count);
             self.cut_position = offsets.end;
@@ -155,7 +160,8 @@ impl World {
                 }
             }
         } else if table < 4 && !self.is_paused[table] {
-            let (start, log) = (self.positions[table], &self.logs[table]);
+            let start = self.positions[table];
+            let log = &self.logs[table];
             let end = log.len().min(start + count);
             self.positions[table] = end;
             if end > start {
@@ -257,7 +263,8 @@ fn simulate(seeds: std::ops::Range<u64>) {
         eprintln!("seed {seed}");
         let mut world = World { random: seed, ..World::default() };
         world.restart_source();
-        let (mut schedule, mut backup) = (world.start_sink(None), Target::default());
+        let mut schedule = world.start_sink(None);
+        let mut backup = Target::default();
         for step in 0..3000 {
             (world.has_faults, world.now) = (step < 1500, Duration::from_millis(200 * step));
             match world.below(400) {

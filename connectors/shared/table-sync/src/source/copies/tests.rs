@@ -54,7 +54,8 @@ fn a_renamed_table_keeps_its_topic_and_a_new_one_gets_an_unused_one() {
 
 #[test]
 fn a_first_read_resumes_and_what_has_changed_without_events_is_reloaded_or_reported() {
-    let (table, point) = (seen("t", 1), |until| ReadPoint { snapshot: String::new(), until });
+    let table = seen("t", 1);
+    let point = |until| ReadPoint { snapshot: String::new(), until };
     let interrupted = || {
         let mut copies = Copies::default();
         copies.observe(&Observation { tables: vec![table.clone()], ..Observation::default() }, |_| true, 1);
@@ -81,14 +82,14 @@ fn a_first_read_resumes_and_what_has_changed_without_events_is_reloaded_or_repor
         (&[(1, 1), (2, 2)], &[(1, 1), (2, 2)], &[]),
         (&[(1, 1), (2, 2)], &[(1, 1)], &["detach"]),
     ] {
-        let (mut copies, scan) =
-            (interrupted(), Observation { tables: vec![with_files(after)], ..Observation::default() });
+        let mut copies = interrupted();
+        let scan = Observation { tables: vec![with_files(after)], ..Observation::default() };
         let before = copies.begin_read(&with_files(during), 1).unwrap();
         copies.observe(&scan, |_| true, 1);
         copies.end_read(&before, point(20), 1);
         copies.observe(&scan, |_| true, 1);
         let changes = &copies.fed_by(1).unwrap().history.changes;
-        assert_eq!(changes.iter().map(|change| &*change.subject).collect::<Vec<_>>(), reported);
+        assert_eq!(changes.iter().map(|change| String::from(change.subject.clone())).collect::<Vec<_>>(), reported);
     }
     assert!(reloads(interrupted(), &SeenTable { layout: layout("id a b"), ..table.clone() }));
     let causes: [fn(&mut Copies); 4] = [
@@ -110,7 +111,8 @@ fn a_first_read_resumes_and_what_has_changed_without_events_is_reloaded_or_repor
 
 #[test]
 fn a_reload_resumes_with_its_limit_and_keeps_what_has_changed_meanwhile() {
-    let (mut copies, point) = (Copies::default(), ReadPoint { snapshot: String::new(), until: 1 });
+    let mut copies = Copies::default();
+    let point = ReadPoint { snapshot: String::new(), until: 1 };
     scan(&mut copies, &[("t", 1)]);
     copies.request("s.t", Some(&Confirmation([("s.t".to_owned(), DeleteLimit::Rows(5))].into())), true);
     let before = copies.begin_read(&seen("t", 1), 1).unwrap();
@@ -175,7 +177,8 @@ fn the_copy_of_a_dropped_table_is_overwritten_only_after_a_confirmation() {
 
 #[test]
 fn a_table_that_is_new_after_a_gap_replaces_the_rows_of_its_target() {
-    let (mut copies, mut observed) = (Copies::default(), Observation::default());
+    let mut copies = Copies::default();
+    let mut observed = Observation::default();
     // A source's first start also counts as a gap.
     for (table, end) in [(seen("t", 1), None), (seen("new", 2), Some(Reload::EndWithinLimit))] {
         copies.lose_changes(false, 1);

@@ -131,15 +131,17 @@ impl<P: Ord, C> Backlog<P, C> {
     /// that explains all those rows without an older duplicate.
     pub fn into_unseen(mut self) -> Option<Vec<C>> {
         // The read's count of each row, less the fewest that the table can have had at some point.
-        let (mut surplus, mut present) = (self.counts.take()?, HashMap::new());
+        let mut surplus = self.counts.take()?;
+        let mut present = HashMap::new();
         for (row, change) in self.overlapping().iter().flat_map(Waiting::effects) {
             let count: &mut i64 = present.entry(row).or_default();
             *surplus.get_mut(row)? += (*count + change).min(0);
             *count = (*count + change).max(0);
         }
-        let (mut lacking, mut total) =
-            (surplus.values().filter(|count| **count < 0).count(), surplus.values().sum::<i64>());
-        let (mut possible, mut seen) = (Vec::from_iter((lacking == 0).then_some((total, 0))), 0);
+        let mut lacking = surplus.values().filter(|count| **count < 0).count();
+        let mut total = surplus.values().sum::<i64>();
+        let mut possible = Vec::from_iter((lacking == 0).then_some((total, 0)));
+        let mut seen = 0;
         for transaction in self.overlapping().chunk_by(|a, b| a.start == b.start) {
             for (row, change) in transaction.iter().flat_map(Waiting::effects) {
                 let count = surplus.get_mut(row)?;
@@ -161,8 +163,8 @@ mod tests {
     /// The number of changes that a read lacks, whose view overlaps all but the first and the last one. A change is its old and
     /// its new row, or `-` for none.
     fn unseen(changes: &str, read: &str) -> Option<usize> {
-        let (mut backlog, row) =
-            (Backlog::default(), |name: u8| (name != b'-').then(|| vec![Value::Int32(name.into())]));
+        let mut backlog = Backlog::default();
+        let row = |name: u8| (name != b'-').then(|| vec![Value::Int32(name.into())]);
         for (index, text) in changes.split(' ').map(str::as_bytes).enumerate() {
             backlog.push(index, Effect::Replace, (row(text[0]), row(text[1])), 0);
         }

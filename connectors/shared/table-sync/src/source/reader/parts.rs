@@ -166,7 +166,7 @@ impl<P: Ord, D: Clone, R> Reader<P, D, R> {
         }
     }
 
-    /// Such a part, while only some of its blocks are taken. The source must take the others before it streams on.
+    /// The part of which only some blocks are taken. The source must take the others before it streams on.
     pub fn partly_sent(&self) -> Option<PartId> {
         self.sending.filter(|id| self.parts.contains_key(id))
     }

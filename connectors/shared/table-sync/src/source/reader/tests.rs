@@ -28,7 +28,8 @@ fn next(reader: &mut Tested, seconds: u64) -> Option<(char, Vec<u8>, bool)> {
 #[test]
 fn rows_wait_for_the_stream_and_never_overwrite_a_change() {
     let reader = &mut reader(2, 0);
-    let (a, b) = (begin(reader, 'a', 10), reader.begin('b'));
+    let a = begin(reader, 'a', 10);
+    let b = reader.begin('b');
     reader.changed(&[1], |table| *table == 'a');
     reader.received(a, vec![1, 2, 3], 0, false);
     reader.received(b, vec![1], 0, true);

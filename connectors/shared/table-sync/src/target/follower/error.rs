@@ -10,7 +10,7 @@ pub enum TableErrorKind {
     Transient,
     /// A change of the target or of the configuration.
     Table,
-    /// Such a change, or a reload that supersedes the record which the target has rejected.
+    /// A change of the target or of the configuration, or a reload that supersedes the record which the target has rejected.
     Record,
     /// A connection of its own, because its next step takes time in proportion to its many rows.
     Large,

@@ -22,7 +22,8 @@ pub fn run_length(records: &[SinkRecord]) -> usize {
     if is_announcement(first) {
         return 1;
     }
-    let (mark, mut schema) = (Reload::of(&first.headers), None);
+    let mark = Reload::of(&first.headers);
+    let mut schema = None;
     let misfit = records.iter().position(|record| {
         let has_schema = record.value_schema.as_ref().is_none_or(|own| *schema.get_or_insert(own) == own);
         !has_schema || Reload::of(&record.headers) != mark || is_announcement(record)

@@ -11,7 +11,7 @@ use crate::{
 pub enum Count {
     /// The rows that readers see.
     Rows,
-    /// Those that the reload lacks, compared by [`crate::target::identifying_columns`].
+    /// The visible rows that the reload lacks, compared by [`crate::target::identifying_columns`].
     Missing {
         /// The result of [`Count::Rows`]. Without a column to compare, all of them are missing.
         rows: u64,

@@ -122,12 +122,17 @@ fn a_copy_is_equal_or_reported_after_any_seeded_history() {
             state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
             (state >> 33) as usize % bound
         };
-        let (mut log, mut copy, mut source, mut offset) = (Log::default(), Memory::default(), BTreeSet::new(), 0);
+        let mut log = Log::default();
+        let mut copy = Memory::default();
+        let mut source = BTreeSet::new();
+        let mut offset = 0;
         for _ in 0..40 {
-            let (key, action) = (1 + random(9) as i64, random(10));
+            let key = 1 + random(9) as i64;
+            let action = random(10);
             let change = if source.remove(&key) { -key } else { key };
             source.extend((change > 0).then_some(key));
-            let (rows, before) = (source.clone(), copy.rows.clone());
+            let rows = source.clone();
+            let before = copy.rows.clone();
             match action {
                 0 => log.begin(rows).end(Reload::End),
                 1 => log.begin(rows).end(Reload::EndWithin(0)),
@@ -183,7 +188,8 @@ fn a_repair_ends_the_report_of_a_discarded_reload_only_with_a_key() {
 #[test]
 fn a_reload_needs_only_the_counts_that_matter_and_is_discarded_without_them() {
     assert_eq!(ReloadEnd::new(0, DeleteLimit::UNLIMITED).next_count(), None);
-    let (mut end, table) = (ReloadEnd::new(0, DeleteLimit::Rows(5)), Description::default());
+    let mut end = ReloadEnd::new(0, DeleteLimit::Rows(5));
+    let table = Description::default();
     assert_eq!(end.conclude(&mut Standing::default(), "s.t", &table, &table), Outcome::Discard);
     for (rows, next) in [(5, None), (6, Some(Count::Missing { rows: 6 }))] {
         end.counted(Count::Rows, rows);

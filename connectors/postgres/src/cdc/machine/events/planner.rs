@@ -1,0 +1,216 @@
+//! Plans how the rows of a table are decoded and read, from the catalog's description of the table and its types.
+
+use crate::{
+    catalog::{CatalogColumn, TableId, TableInfo},
+    config::SourceConfig,
+    datatype::TypeRegistry,
+    doctor::shared_topic,
+    filter::Filters,
+    pgoutput::{Relation, RelationColumn},
+    table::{Builder, Labels, Table},
+};
+use levada_connector_api::Config;
+use levada_connector_debezium::redaction::Treatment;
+use levada_table_sync::source::Copies;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+/// What the shell has to read from the catalog before a table can be planned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reload {
+    /// All types: a column has one that is not known.
+    Types,
+    /// The labels of enum types, which may have new ones.
+    Labels,
+}
+
+/// Builds the plans of tables.
+pub(crate) struct Planner {
+    /// The database's types. The shell loads them.
+    pub types: TypeRegistry,
+    /// Whether the publication has stored generated columns.
+    pub publishes_generated: bool,
+    /// Whether the other generated columns are read from their tables.
+    reads_generated: bool,
+    /// Whether the publication publishes partitioned tables instead of their partitions.
+    pub publishes_roots: bool,
+    /// The copies of a mirror. Other sources have none.
+    pub copies: Copies,
+    /// Whether they get their tables' indexes.
+    pub(crate) sends_indexes: bool,
+    /// The types that a mirror has looked for, so that one which the registry never has is looked for once.
+    pub sought_types: HashSet<u32>,
+    pub(crate) builder: Builder,
+    /// The queries of `snapshot.select.statement.overrides`, by table.
+    overrides: HashMap<String, String>,
+    /// The captured tables of each topic.
+    topics: HashMap<Arc<str>, Vec<TableId>>,
+}
+
+impl Planner {
+    /// A planner that knows no types yet.
+    pub(crate) fn new(config: &SourceConfig, raw: &Config, builder: Builder) -> Self {
+        let query = |table: &String| {
+            Some((table.clone(), raw.get(&format!("snapshot.select.statement.overrides.{table}"))?.clone()))
+        };
+        Self {
+            types: TypeRegistry::default(),
+            publishes_generated: false,
+            reads_generated: config.reads_generated(),
+            publishes_roots: false,
+            copies: Copies::default(),
+            sends_indexes: config.preset.sends_indexes,
+            sought_types: HashSet::new(),
+            builder,
+            overrides: config.snapshot.overrides.iter().flatten().filter_map(query).collect(),
+            topics: HashMap::new(),
+        }
+    }
+
+    /// Which tables and columns are captured.
+    pub(crate) fn filters(&self) -> &Filters {
+        self.builder.filters()
+    }
+
+    /// Whether an announced table is captured.
+    pub(crate) fn captures(&self, relation: &Relation) -> bool {
+        self.filters().announced_table(relation.oid, &relation.schema, &relation.name)
+    }
+
+    /// The configured query that replaces a table.
+    pub(crate) fn override_of(&self, table: &TableId) -> Option<&str> {
+        self.overrides.get(&table.to_string()).map(String::as_str)
+    }
+
+    /// What has to be loaded before [`Self::table`] is right for this relation.
+    pub(crate) fn reload_for(&self, relation: &Relation) -> Option<Reload> {
+        if relation.columns.iter().any(|column| !self.types.contains(column.type_oid)) {
+            return Some(Reload::Types);
+        }
+        Labels::of(relation, &self.types).any().then_some(Reload::Labels)
+    }
+
+    /// Whether a plan for reading a table stays right while the table's own definition does. Masks also depend on other
+    /// tables (invariant 16), and an enum type may get labels.
+    pub(crate) fn is_reusable(&self, info: &TableInfo) -> bool {
+        !self.filters().redaction.hides_columns() && self.reload_for(&self.relation_to_read(info)).is_none()
+    }
+
+    /// The plan of a table's rows in the stream.
+    pub(crate) fn table(&self, relation: &Relation, info: Option<&TableInfo>) -> Table {
+        let mut treatments = self.builder.announced_treatments(relation);
+        let Some(info) = info else { return self.builder.table(relation, &treatments, None, &self.types) };
+
+        let whole = self.with_generated(relation.clone(), info);
+        let unsent = &whole.columns[relation.columns.len()..];
+        treatments.extend(unsent.iter().map(|column| self.treatment(info, &column.name)));
+        self.builder.table(&whole, &treatments, Some(&self.relaxed(info)), &self.types).with_unsent(unsent.len())
+    }
+
+    /// Appends the captured generated columns that the stream lacks, if they can be read by the table's key.
+    pub(crate) fn with_generated(&self, mut relation: Relation, info: &TableInfo) -> Relation {
+        let has = |relation: &Relation, name: &String| relation.columns.iter().any(|column| column.name == *name);
+        let is_required = |name: &String| info.columns.iter().any(|column| column.name == *name && column.not_null);
+        let is_key_sent = info.key().iter().all(|name| has(&relation, name) && is_required(name));
+        if info.key().is_empty() || !is_key_sent || self.override_of(&info.id).is_some() {
+            return relation;
+        }
+
+        for column in info.columns.iter().filter(|column| self.is_reselected(info, column)) {
+            if !has(&relation, &column.name) && self.treatment(info, &column.name).is_sent {
+                let CatalogColumn { name, type_oid, modifier, .. } = column.clone();
+                relation.columns.push(RelationColumn { in_identity: false, name, type_oid, modifier });
+            }
+        }
+        relation
+    }
+
+    /// Whether a column's values come from the table instead of the stream. A column list omits a column on purpose.
+    fn is_reselected(&self, info: &TableInfo, column: &CatalogColumn) -> bool {
+        let is_published = column.stored && self.publishes_generated;
+        self.reads_generated && column.generated && !is_published && info.published.columns.is_none()
+    }
+
+    /// Makes those columns optional, because a row may be gone when they are read.
+    fn relaxed(&self, info: &TableInfo) -> TableInfo {
+        let mut relaxed = info.clone();
+        for column in relaxed.columns.iter_mut().filter(|column| self.is_reselected(info, column)) {
+            column.not_null = false;
+            column.default = None;
+        }
+        relaxed
+    }
+
+    /// A warning if announced columns are left out because their identity is uncertain.
+    pub(crate) fn withheld(&self, relation: &Relation) -> Option<String> {
+        let columns = relation.columns.iter().zip(self.builder.announced_treatments(relation));
+        let names: Vec<_> = columns.filter(|(_, it)| it.is_withheld).map(|(column, _)| column.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "events of table {}.{} omit {}, which may be masked or excluded columns under other names",
+                relation.schema,
+                relation.name,
+                names.join(", ")
+            )
+        })
+    }
+
+    /// The plan of the rows of [`Self::relation_to_read`].
+    pub(crate) fn table_to_read(&self, info: &TableInfo) -> Table {
+        let relation = self.relation_to_read(info);
+        let treatments: Vec<_> = relation.columns.iter().map(|column| self.treatment(info, &column.name)).collect();
+        self.builder.table(&relation, &treatments, Some(&self.relaxed(info)), &self.types)
+    }
+
+    fn treatment(&self, info: &TableInfo, column: &str) -> Treatment {
+        let number = info.columns.iter().find(|known| known.name == column).map_or(0, |known| known.number as usize);
+        self.filters().redaction.numbered(info.oid.into(), (&info.id.schema, &info.id.name), number, column)
+    }
+
+    /// The columns of the key of a table's events.
+    pub(crate) fn key_of<'a>(&'a self, info: &'a TableInfo) -> &'a [String] {
+        self.filters().key_columns(&info.id.schema, &info.id.name).unwrap_or_else(|| info.key())
+    }
+
+    /// A table with the columns that a snapshot reads: those of the key, and those that are captured.
+    pub(crate) fn relation_to_read(&self, info: &TableInfo) -> Relation {
+        let mut relation = self.with_generated(Builder::announce(info, self.publishes_generated), info);
+        let key = self.key_of(info);
+        relation.columns.retain(|column| key.contains(&column.name) || self.treatment(info, &column.name).is_sent);
+        relation
+    }
+
+    /// Whether the event key of a table orders its rows, which chunks require.
+    pub(crate) fn has_order(&self, info: &TableInfo, table: &Table) -> bool {
+        let key = self.key_of(info);
+        info.is_ordered_by(key)
+            && key.iter().all(|name| table.column_names().contains(name))
+            && table.key_schema().is_some()
+    }
+
+    /// Whether an initial snapshot may read a table in chunks: its rows are ordered, and no query replaces it.
+    pub(crate) fn reads_in_chunks(&self, info: &TableInfo, table: &Table) -> bool {
+        self.has_order(info, table) && self.override_of(&info.id).is_none()
+    }
+
+    /// Records the topics of the tables that are captured at the start. The start-up checks warn about shared topics.
+    pub(crate) fn note_topics(&mut self, captured: &[(u32, TableId)]) {
+        for (_, id) in captured {
+            self.topics.entry(self.builder.topic(id)).or_default().push(id.clone());
+        }
+    }
+
+    /// Records the topic of an announced table. Returns a warning if the table is new and shares its topic with
+    /// another.
+    pub(crate) fn note_topic(&mut self, table: &Table) -> Option<String> {
+        let sharing = self.topics.entry(Arc::clone(&table.topic)).or_default();
+        if sharing.contains(&table.id) {
+            return None;
+        }
+        sharing.push(table.id.clone());
+        let text = || shared_topic(&table.topic, &sharing.iter().collect::<Vec<_>>());
+        (sharing.len() > 1).then(|| format!("topic.prefix: {}", text()))
+    }
+}

@@ -1,0 +1,250 @@
+//! The state that lives as long as a reader. The start initializes it, and the snapshot and the stream use its parts.
+
+use super::{ledger::Ledger, start_plan::StartPlan, table_schemas::TableSchemas, tables::Method};
+use crate::{
+    catalog::{TableId, TableInfo},
+    cdc::machine::events::{
+        incomplete::IncompleteRows,
+        output::{Delivery, Due, Output},
+        planner::Planner,
+        repair::REPAIRED,
+    },
+    config::{Reselect, SourceConfig},
+    event::{Emitter, EmitterOptions, SharedSchemas},
+    filter::Filters,
+    naming::Naming,
+    offset::{MirrorProgress, Position},
+    signal::TableRequest,
+    table::{Builder, Table},
+};
+use levada_connector_api::{Config, cluster::Cluster};
+use levada_connector_debezium::{config::allows_at_least_once, load::load_limits, record_limit::RecordLimits};
+use levada_table_sync::{
+    consistency::config::{commit_interval, has_transforms},
+    source::{is_successor, reader::Limits, scheduler::Purpose},
+};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+/// The maximum number of tables that may wait for chunks in an initial snapshot. Every offset lists them, and an offset
+/// must fit one record.
+const MAX_CHUNKED_TABLES: usize = 1000;
+
+/// The parts of the state. Each has its own module.
+pub(crate) struct Capture {
+    /// The configuration.
+    pub config: SourceConfig,
+    /// The state that is stored in offsets for a restart.
+    pub ledger: Ledger,
+    /// Records and notices.
+    pub output: Output,
+    /// How tables are decoded.
+    pub planner: Planner,
+    /// The table schemas that were announced to consumers.
+    pub table_schemas: TableSchemas,
+    /// Rows of the batch that lack values.
+    pub incomplete: IncompleteRows,
+    /// The limits of the topics, which a source with a preset checks.
+    pub record_limits: RecordLimits,
+    /// Whether a mirror's topics may have records that its stored offsets do not cover.
+    pub(crate) is_at_least_once: bool,
+    /// Whether a mirror's targets may have the rows of a removed source.
+    pub(crate) is_successor: bool,
+    /// How often the cluster has been restored.
+    pub recoveries: u16,
+    /// Whether copies may keep their own unchanged large values, instead of those that were read from the live table.
+    pub(crate) copies_keep_values: bool,
+    /// The limits of the reads, if the members of the publication are loaded beside the stream.
+    pub(crate) load_limits: Option<Limits>,
+    /// The least time between two commits of the worker, if it paces them.
+    pub(crate) commit_interval: Option<Duration>,
+}
+
+impl Capture {
+    /// The initial state of a reader. `raw` is needed for the keys that are patterns.
+    pub(crate) fn new(config: &SourceConfig, raw: &Config, task: usize, run_id: &str) -> Self {
+        Self::with_filters(config, raw, config.filters().with_masks(raw), task, run_id)
+    }
+
+    /// Like [`Self::new`], with the filters of a task, which outlive its readers.
+    pub(crate) fn with_filters(
+        config: &SourceConfig,
+        raw: &Config,
+        filters: Filters,
+        task: usize,
+        run_id: &str,
+    ) -> Self {
+        let naming = Naming::new(&config.capture, &config.events);
+        let schemas = SharedSchemas::new(&naming, config.types.binary);
+        let builder = Builder::new(
+            config.types.clone(),
+            filters,
+            naming.clone(),
+            schemas.source.clone(),
+            schemas.common.transaction.clone(),
+        );
+        let options = EmitterOptions {
+            prefix: config.capture.topic_prefix.clone(),
+            database: config.connection.dbname.clone(),
+            task,
+            run_id: run_id.to_owned(),
+            headers: config.events.extended_headers,
+            tombstones: config.events.tombstones_on_delete,
+            skipped: config.events.skipped.clone(),
+            skip_unchanged: config.events.skip_unchanged,
+            transactions: config.events.transaction_metadata,
+            binary: config.types.binary,
+            messages: config.selection.messages(),
+        };
+        Self {
+            config: config.clone(),
+            load_limits: if can_load(config, raw) { load_limits(raw, &config.snapshot, &config.events) } else { None },
+            commit_interval: commit_interval(raw),
+            is_at_least_once: allows_at_least_once(raw),
+            is_successor: is_successor(raw),
+            recoveries: Cluster::of(raw).unwrap_or_default().recoveries,
+            copies_keep_values: config.preset.marks_boundaries() && !has_transforms(raw),
+            ledger: Ledger::default(),
+            record_limits: RecordLimits::new(raw),
+            table_schemas: TableSchemas::new(config, &naming, &schemas),
+            output: Output::new(config, Emitter::new(options, schemas, &naming)),
+            planner: Planner::new(config, raw, builder),
+            incomplete: IncompleteRows::new(if config.preset.is_mirror() {
+                Some(Reselect::unsent())
+            } else {
+                Reselect::of(raw).or_else(|| config.selection.reselects_unsent.then(Reselect::unsent))
+            }),
+        }
+    }
+
+    /// Takes the ledger to resume from, and prepares its tables for the plan `course`.
+    pub(crate) fn start(&mut self, ledger: Ledger, course: &StartPlan, captured: &[(u32, TableId)]) {
+        self.ledger = ledger;
+        if self.config.preset.is_mirror() {
+            // Its copies record which tables have to be read.
+            self.ledger.tables.end_whole();
+            self.ledger.covered = None;
+            return;
+        }
+        self.planner.note_topics(captured);
+        let config = &self.config.snapshot;
+        let tables = &mut self.ledger.tables;
+        if config.new_tables != "incremental" {
+            tables.forget_captured();
+        } else {
+            // Newly captured tables need no separate request if a snapshot of all tables follows.
+            let reads_all = matches!(course, StartPlan::Snapshot { .. });
+            let included = config.includes();
+            let wanted = |name: &str| !reads_all && config.signal_table.as_deref() != Some(name) && included(name);
+            let new = tables.request_new(captured, wanted);
+            if !new.is_empty() {
+                self.output.inform(format!("new tables are read: {}", new.join(", ")));
+            }
+        }
+        if matches!(course, StartPlan::Snapshot { keep_progress: false, .. }) {
+            tables.start_over();
+        }
+        // Streamed changes may be skipped only if a snapshot delivers their rows. That excludes an abandoned snapshot,
+        // and a replaced snapshot, which may have been read from another server.
+        let is_covered = match course {
+            StartPlan::Snapshot { keep_progress, .. } => *keep_progress,
+            _ => !self.ledger.is_in_snapshot(),
+        };
+        if !is_covered {
+            self.ledger.covered = None;
+        }
+    }
+
+    /// The table OIDs for an initial snapshot that runs alongside the stream (`snapshot.while.streaming`). Warns and
+    /// returns `None` if there are too many tables.
+    pub(crate) fn tables_while_streaming(&mut self, captured: &[(u32, TableId)]) -> Option<Vec<u32>> {
+        if captured.len() > MAX_CHUNKED_TABLES {
+            self.output.warn(format!(
+                "snapshot.while.streaming has no effect on more than {MAX_CHUNKED_TABLES} tables, and {} are captured: the \
+                 stream begins after the snapshot",
+                captured.len()
+            ));
+            return None;
+        }
+        let signals = self.config.snapshot.source_table();
+        let included = self.config.snapshot.includes();
+        let meant = |id: &TableId| signals.as_ref() != Some(id) && included(&id.to_string());
+        Some(captured.iter().filter(|(_, id)| meant(id)).map(|(oid, _)| *oid).collect())
+    }
+
+    /// Starts an initial snapshot that runs alongside the stream, at the ledger's position. Returns whether any table
+    /// has to be read in full before the stream starts.
+    pub(crate) fn begin_while_streaming(&mut self, mut tables: Vec<(TableInfo, Table)>) -> bool {
+        self.config.snapshot.put_in_order(&mut tables, |(info, _)| info.rows);
+        let mut in_chunks = Vec::new();
+        let mut whole = Vec::new();
+        for (info, table) in tables {
+            let list = if self.planner.reads_in_chunks(&info, &table) { &mut in_chunks } else { &mut whole };
+            list.push(TableRequest { table: info.id.to_string(), filter: None });
+        }
+        self.ledger.leave_snapshot();
+        self.ledger.tables.request_while_streaming(in_chunks, whole);
+        self.ledger.tables.has_named_whole()
+    }
+
+    /// The name of the joined table, if the blocking snapshot reads no other.
+    pub(crate) fn joined_table(&self) -> Option<&str> {
+        let Ledger { tables, members, .. } = &self.ledger;
+        let table = tables.waiting(Method::Whole).next()?;
+        (members.is_reading() && tables.whole_count() == 1).then_some(table.table.as_str())
+    }
+
+    /// The maximum number of sessions that read tables in full.
+    pub(crate) fn sessions(&self) -> usize {
+        usize::try_from(self.config.snapshot.max_threads).unwrap_or(1)
+    }
+
+    /// Takes the batch while the stream is not running or is paused. `published` has the OIDs of the published tables.
+    pub(crate) fn take_rows(&mut self, due: Due, published: Option<Arc<BTreeSet<u32>>>) -> Option<Delivery> {
+        self.take_delivery((due == Due::Checkpoint).then(|| self.ledger.position(None, published)))
+    }
+
+    /// Takes the batch, with the position after it, if any. `None` if there is nothing to deliver.
+    pub(crate) fn take_delivery(&mut self, mut position: Option<Position>) -> Option<Delivery> {
+        let mut copies = Vec::new();
+        if let Some(position) = position.as_mut().filter(|_| self.config.preset.is_mirror()) {
+            let is_loading =
+                self.planner.copies.pending().any(|copy| !self.ledger.stuck.contains(&Purpose::Copy(copy.table_id)));
+            position.mirror = Some(MirrorProgress { scanned: self.ledger.scanned, is_loading });
+            copies = self.planner.copies.take_unstored();
+        }
+        let batch = std::mem::take(&mut self.output.batch);
+        self.output.batch.records.reserve(batch.records.len());
+
+        let mut offset = position.map(|position| position.to_offset());
+        let table_schemas = self.table_schemas.take_unstored();
+        if let Some((offset, id)) = offset.as_mut().zip(self.ledger.repaired.as_deref()) {
+            offset.insert(REPAIRED.to_owned(), id.into());
+        }
+        let is_empty = batch.records.is_empty() && offset.is_none() && table_schemas.is_empty();
+        (!is_empty).then_some(Delivery {
+            records: batch.records,
+            table_schemas,
+            copies,
+            offset,
+            boundary: None,
+            has_uncovered_changes: false,
+            bytes: batch.bytes,
+        })
+    }
+
+    /// Takes a timeline that the server has reached, as a standby does at a promotion. Further offsets name it.
+    pub(crate) fn follow_timeline(&mut self, timeline: i64) {
+        if let Some(server) = self.ledger.advance_timeline(timeline) {
+            self.table_schemas.continue_on(server.clone());
+        }
+    }
+}
+
+/// Whether the keys that only PostgreSQL has allow loads.
+fn can_load(config: &SourceConfig, raw: &Config) -> bool {
+    // An update during a load may be its row's only event, so it needs the unchanged large values.
+    let has_complete_events = config.selection.reselects_unsent && Reselect::of(raw).is_none();
+
+    // Only a snapshot announces the first schema of each table.
+    has_complete_events && !config.schema_changes.keeps_schemas() && !config.initial.while_streaming
+}

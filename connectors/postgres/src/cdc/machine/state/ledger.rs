@@ -1,0 +1,178 @@
+//! Everything that a restart needs to know. [`Ledger::position`] builds every offset.
+
+use super::{members::Members, tables::Tables};
+use crate::{
+    cdc::machine::now::WallTime,
+    event::{Moment, SnapshotMark, TransactionCount},
+    lsn::Lsn,
+    offset::{Covered, LogPosition, Position, Resume, Resync},
+    table_schema::Origin,
+};
+use levada_table_sync::source::scheduler::Purpose;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The WAL position, and the state of each table.
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    /// How far the WAL is processed.
+    pub log: LogPosition,
+    /// Which rows still have to be read.
+    pub tables: Tables,
+    /// Which members of the publication were read.
+    pub members: Members,
+    /// The upcoming changes that the initial snapshot already contains.
+    pub covered: Option<Covered>,
+    /// The next offset in each partition of the signal topic.
+    pub signals: BTreeMap<i32, i64>,
+    /// The id of the last repair whose events are all in the output.
+    pub repaired: Option<String>,
+    /// The position before which a mirror has seen every change of the catalog.
+    pub scanned: u64,
+    /// The position that a verification waits for `scanned` to reach, or 0.
+    pub awaited_scan: u64,
+    /// The reported reads that nobody should wait for.
+    pub stuck: BTreeSet<Purpose>,
+    /// The OID of a mirror's database.
+    pub database: Option<u32>,
+    /// See [`Position::standby_started_micros`].
+    pub standby_started_micros: Option<i64>,
+    /// Whether an offset is due even if the server is idle, as on another timeline or after a skipped gap.
+    pub owes_offset: bool,
+    /// Whether an earlier reader did not finish its full read. The next full read resets it.
+    pub was_interrupted: bool,
+    /// The latest resynchronization.
+    pub resync: Option<Resync>,
+    /// Whether the first snapshot is complete. `None` before it begins, and once the stream runs.
+    snapshot: Option<bool>,
+    /// The stored count of a transaction's events, until the stream takes it over.
+    stored_count: Option<TransactionCount>,
+    server: Option<Origin>,
+    publication: Option<u32>,
+}
+
+impl Ledger {
+    /// Resumes from a stored position, on this server and with this publication.
+    pub(crate) fn restore(stored: Position, server: Origin, publication: Option<u32>) -> Self {
+        Self {
+            tables: Tables::restore(&stored),
+            was_interrupted: stored.progress.is_some(),
+            members: Members(stored.loaded),
+            log: stored.log,
+            covered: stored.covered,
+            signals: stored.signals,
+            repaired: None,
+            scanned: 0,
+            awaited_scan: 0,
+            stuck: BTreeSet::new(),
+            database: None,
+            standby_started_micros: None,
+            owes_offset: false,
+            resync: stored.resync,
+            snapshot: stored.snapshot,
+            stored_count: stored.transaction,
+            server: Some(server),
+            publication,
+        }
+    }
+
+    /// The position to store, with the event count of the open transaction and the OIDs of the published tables.
+    pub(crate) fn position(
+        &self,
+        transaction: Option<TransactionCount>,
+        published: Option<Arc<BTreeSet<u32>>>,
+    ) -> Position {
+        let mut position = Position {
+            log: self.log.clone(),
+            loaded: self.members.0.clone(),
+            snapshot: self.snapshot,
+            covered: self.covered.clone(),
+            signals: self.signals.clone(),
+            resync: self.resync.clone(),
+            system: self.server.as_ref().map(|server| server.system.clone()),
+            timeline: self.server.as_ref().map(|server| server.timeline),
+            standby_started_micros: self.standby_started_micros,
+            database: self.database,
+            publication: self.publication,
+            published,
+            transaction,
+            ..Position::default()
+        };
+        self.tables.store(&mut position);
+        if let Some(loaded) = &mut position.loaded {
+            loaded.is_loading = loaded.loads.keys().any(|oid| !self.stuck.contains(&Purpose::Load((*oid).into())));
+        }
+        position
+    }
+
+    /// Takes a timeline that the server has reached. Returns the server if that is a later one.
+    pub(super) fn advance_timeline(&mut self, timeline: i64) -> Option<&Origin> {
+        let server = self.server.as_mut().filter(|server| server.timeline < timeline)?;
+        server.timeline = timeline;
+        self.owes_offset = true;
+        Some(server)
+    }
+
+    /// Notes that an incremental snapshot has skipped a table.
+    pub(crate) fn note_unread(&mut self, table: String) {
+        if let Some(resync) = &mut self.resync {
+            resync.note_unread(table);
+        }
+    }
+
+    /// Moves to `lsn`, with no transaction open.
+    pub(crate) fn jump_to(&mut self, lsn: Lsn, time: WallTime) {
+        self.log.jump_to(lsn.0, time.micros());
+        self.stored_count = None;
+    }
+
+    /// Starts the initial snapshot at `start`, or resumes an interrupted one at its own position. Returns the moment of
+    /// its rows.
+    pub(crate) fn begin_snapshot(&mut self, start: Lsn, tx_id: Option<i64>, time: WallTime) -> Moment {
+        if self.tables.request_all() {
+            self.jump_to(start, time);
+        }
+        (self.log.tx_id, self.snapshot) = (tx_id, Some(false));
+        Moment {
+            micros: time.micros(),
+            tx_id,
+            lsn: self.log.lsn,
+            last_commit: None,
+            xmin: None,
+            origin: None,
+            mark: SnapshotMark::Snapshot,
+        }
+    }
+
+    /// Whether the first snapshot has begun and is not complete.
+    pub(crate) fn is_in_snapshot(&self) -> bool {
+        self.snapshot == Some(false)
+    }
+
+    /// Ends the first snapshot.
+    pub(crate) fn end_snapshot(&mut self, time: WallTime) {
+        self.tables.end_whole();
+        self.members.end_read(true);
+        (self.snapshot, self.log.micros) = (Some(true), time.micros());
+    }
+
+    /// Removes the initial snapshot's state from all further offsets.
+    pub(crate) fn leave_snapshot(&mut self) {
+        self.snapshot = None;
+    }
+
+    /// Where the stream resumes.
+    pub(crate) fn resume(&self) -> Resume {
+        self.log.resume(true)
+    }
+
+    /// Starts the stream at [`Self::resume`]. Returns the stored event count of the transaction that was open.
+    pub(crate) fn begin_stream(&mut self) -> Option<TransactionCount> {
+        self.leave_snapshot();
+        // An offset needs a commit position to distinguish an open transaction from earlier ones.
+        self.log.commit = Some(self.resume().from);
+        self.stored_count.take()
+    }
+}

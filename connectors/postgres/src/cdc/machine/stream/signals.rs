@@ -1,0 +1,107 @@
+//! Connects the shared [`SignalExecutor`] to this source: decodes the signal table, and applies effects to the ledger.
+
+use crate::{
+    catalog::TableId,
+    cdc::machine::{
+        command::{Channel, Command, Query},
+        events::output::Notice,
+        reads::Reads,
+        state::{capture::Capture, tables::Method},
+    },
+    error::Result,
+    pgoutput::{Cell, Relation, Tuple},
+    signal::{Gathering, RequestContext, SignalColumns, SignalEffect, SignalExecutor},
+};
+use levada_connector_api::TaskSignal;
+use levada_table_sync::source::scheduler::Purpose;
+
+/// The signals of one stream.
+#[derive(Debug, Default)]
+pub(crate) struct Signals {
+    executor: SignalExecutor,
+    /// The OID and the columns of the signal table.
+    table: Option<(u32, SignalColumns)>,
+}
+
+impl Signals {
+    /// Records the signal table when the server announces it.
+    pub(crate) fn announce(&mut self, relation: &Relation, signal_table: Option<&str>) {
+        if signal_table == Some(&format!("{}.{}", relation.schema, relation.name)) {
+            let names = relation.columns.iter().map(|column| column.name.as_str());
+            self.table = Some((relation.oid, SignalColumns::new(names)));
+        }
+    }
+
+    /// Queues an inserted row if it belongs to the signal table, and returns whether it does.
+    pub(crate) fn row(&mut self, oid: u32, mut row: Tuple<'_>) -> Result<bool> {
+        let Some((_, columns)) = self.table.filter(|(own, _)| *own == oid) else { return Ok(false) };
+
+        let mut cells = Vec::new();
+        while let Some(cell) = row.next()? {
+            cells.push(match cell {
+                Cell::Text(text) => Some(String::from_utf8_lossy(text)),
+                _ => None,
+            });
+        }
+
+        self.executor.row_inserted(columns, |index| cells.get(index)?.as_deref());
+        Ok(true)
+    }
+
+    /// Queues the signals of a channel.
+    pub(crate) fn fetched(&mut self, capture: &mut Capture, channel: Channel, signals: Vec<TaskSignal>) {
+        self.executor.fetched(channel, signals, &mut capture.ledger.signals);
+    }
+
+    /// Takes the response to [`Query::Captured`].
+    pub(super) fn captured_listed(&mut self, capture: &mut Capture, captured: &[(u32, TableId)]) {
+        let Capture { config, ledger, planner, .. } = capture;
+
+        let mut names: Vec<_> = captured.iter().map(|(_, id)| id.to_string()).collect();
+        names.retain(|name| Some(name) != config.snapshot.signal_table.as_ref());
+
+        let waiting = ledger.tables.waiting(Method::InChunks).chain(ledger.tables.waiting(Method::Whole));
+        let context = RequestContext {
+            config: &config.snapshot,
+            gathering: Gathering::after(waiting),
+            resync: &mut ledger.resync,
+            copies: config.preset.is_mirror().then_some(&mut planner.copies),
+        };
+        self.executor.tables_listed(&names, context);
+    }
+
+    /// Applies the effects of the queued signals, and returns the commands for those that need the shell.
+    pub(crate) fn apply(&mut self, capture: &mut Capture, reads: &mut Reads) -> Vec<Command> {
+        let mut commands = Vec::new();
+
+        while let Some(effect) = self.executor.next_effect() {
+            let Capture { ledger, output, .. } = &mut *capture;
+            match effect {
+                SignalEffect::ListTables => commands.push(Command::Query(Query::Captured)),
+                SignalEffect::ReadInChunks(tables) => ledger.tables.request_in_chunks(tables),
+                SignalEffect::ReadBlocking(tables) => ledger.tables.request_whole(tables),
+                SignalEffect::ReplaceRows(tables) => ledger.members.request(tables.into_iter()),
+                // The mirror scans its catalog periodically.
+                SignalEffect::ReloadRequested => {}
+                SignalEffect::RetryReads => reads.scheduler.retry_all(),
+                SignalEffect::StopChunks(patterns) => {
+                    let is_stopped = |table: &str| patterns.as_ref().is_none_or(|patterns| patterns.matches(table));
+                    if ledger.tables.stop_chunks(is_stopped) {
+                        reads.scheduler.parts.cancel(|part| part.plan.purpose == Purpose::Incremental);
+                    }
+                }
+                SignalEffect::SetPaused(is_paused) => ledger.tables.set_paused(is_paused),
+                SignalEffect::Repair(id, repair) => reads.chunks.repairs.push(id, repair),
+                SignalEffect::Scan(position) => ledger.awaited_scan = ledger.awaited_scan.max(position),
+                SignalEffect::Inform(text) => output.inform(text),
+                SignalEffect::Warn(text) => output.warn(text),
+                SignalEffect::Report(reports) => output.notices.push(Notice::Problems("signals", reports)),
+                SignalEffect::Acknowledge(channel) => {
+                    commands.extend([Command::Checkpoint, Command::ForgetSignals(channel)]);
+                }
+            }
+        }
+
+        commands
+    }
+}
