@@ -45,7 +45,7 @@ def navigation() -> str:
     summary = (ROOT / "docs/SUMMARY.md").read_text(encoding="utf-8")
     summary = LINK_TARGET.sub(lambda target: os.path.normpath(f"docs/{target[0]}"), summary)
 
-    for record in sorted(ROOT.glob("docs/adr/*.md")):
+    for record in sorted(ROOT.glob("docs/adr/0*.md")):
         title = record.read_text(encoding="utf-8").splitlines()[0].removeprefix("# ")
         summary += f"  - [{title}]({record.relative_to(ROOT)})\n"
     return summary
