@@ -11,7 +11,7 @@ use levada_connector_api::{
 use levada_env::{Clock, RealClock};
 use levada_formats::time_type::TimeType;
 use levada_java_compat::{calendar::DAY_MS, simple_date::SimpleDate};
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 enum Kind {
@@ -101,12 +101,7 @@ impl TimestampConverter {
                     ))
                 })
             }
-            (Value::Int64(number), None | Some(Input::Plain(Kind::Unix))) => Ok(match self.precision() {
-                Precision::Nanoseconds => number / 1_000_000,
-                Precision::Microseconds => number / 1_000,
-                Precision::Milliseconds => *number,
-                Precision::Seconds => number.saturating_mul(1000),
-            }),
+            (Value::Int64(number), None | Some(Input::Plain(Kind::Unix))) => self.unix_millis(*number),
             (Value::Int64(millis), Some(Input::Plain(Kind::Timestamp))) => Ok(*millis),
             (Value::Int32(millis), Some(Input::Plain(Kind::Time))) => Ok(i64::from(*millis)),
             (Value::Int32(days), Some(Input::Plain(Kind::Date))) => Ok(i64::from(*days) * DAY_MS),
@@ -116,6 +111,27 @@ impl TimestampConverter {
             }
             _ => Err(found()),
         }
+    }
+
+    /// Converts a number whose schema names no unit. Nothing proves one, so an implausible time is rejected.
+    fn unix_millis(&self, number: i64) -> Result<i64> {
+        /// The years 1 to 9999.
+        const PLAUSIBLE_MS: Range<i64> = -62_135_769_600_000..253_402_300_800_000;
+
+        let is_assumed = self.config.precision.is_none() && self.config.target != Kind::Unix;
+        if is_assumed && !PLAUSIBLE_MS.contains(&number) {
+            return Err(ConnectorError::data(
+                "TimestampConverter got a number that is outside the years 1 to 9999 as milliseconds; set unix.precision \
+                 to its unit, such as microseconds",
+            ));
+        }
+
+        Ok(match self.precision() {
+            Precision::Nanoseconds => number / 1_000_000,
+            Precision::Microseconds => number / 1_000,
+            Precision::Milliseconds => number,
+            Precision::Seconds => number.saturating_mul(1000),
+        })
     }
 
     fn convert(&self, value: &Value, input: Option<Input>) -> Result<Value> {
@@ -313,6 +329,21 @@ mod tests {
         ] {
             assert_eq!(converted(kind, name, count, &keys), format!("\"{expected}\""), "{name}");
         }
+    }
+
+    #[test]
+    fn an_implausible_number_needs_its_unit() {
+        let apply = |keys: &[(&str, &str)]| {
+            let mut converter =
+                transform("org.apache.kafka.connect.transforms.TimestampConverter$Value", keys).unwrap();
+            converter.apply(record(&json!(MICROS)))
+        };
+
+        let error = apply(&[("target.type", "Timestamp")]).unwrap_err();
+        assert!(error.to_string().contains("set unix.precision"), "{error}");
+
+        let with_unit = apply(&[("target.type", "Timestamp"), ("unix.precision", "microseconds")]);
+        assert_eq!(payload(&with_unit.unwrap().unwrap()), (MICROS / 1000).to_string());
     }
 
     #[test]
