@@ -1500,6 +1500,7 @@ paths:
                 all: {type: boolean, description: "all captured tables; beyond 1,000, only with dry_run"}
                 max_deletes: {type: [integer, "null"], description: "for each copy; 1 % of its rows without it, or all if the table has lost rows"}
                 dry_run: {type: boolean}
+                cautious: {type: boolean, description: "Reject a table with a hazard, and one with needs_no_limit unless max_deletes is 2^64-1"}
               additionalProperties: false
       responses:
         "200":
@@ -1955,6 +1956,56 @@ paths:
           description: OK
           content: {application/json: {schema: {$ref: "#/components/schemas/PipelineRemoval"}}}
         "404": {$ref: "#/components/responses/NotFound"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Denied"}
+        default: {$ref: "#/components/responses/OtherError"}
+
+  /v1/pipelines/{pipeline}/repair:
+    parameters: [{$ref: "#/components/parameters/pipeline"}]
+    get:
+      operationId: getPipelineRepair
+      parameters: [{$ref: "#/components/parameters/run"}]
+      summary: The progress or result of the pipeline's latest repair
+      description: A repair stops waiting for other operations once nobody has asked for it in two minutes.
+      responses:
+        "200":
+          description: OK
+          content: {application/json: {schema: {$ref: "#/components/schemas/PipelineRepair"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Denied"}
+        default: {$ref: "#/components/responses/OtherError"}
+    post:
+      operationId: repairPipeline
+      summary: Run the recommended resynchronizations, repairs by key and retries that need no decision of a person
+      description: It plans again before each operation. The repairs of one pipeline take turns.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                dry_run: {type: boolean, description: Only return the plan}
+                max_deletes: {type: [integer, "null"], description: "for each copy; 1 % of its rows without it, or all if the table has lost rows"}
+                confirmed:
+                  type: [array, "null"]
+                  items: {$ref: "#/components/schemas/RepairItem"}
+                  description: "The items of a dry run, beyond which nothing runs; whatever is planned without it"
+              additionalProperties: false
+      responses:
+        "200":
+          description: The plan of a dry run
+          content: {application/json: {schema: {$ref: "#/components/schemas/PipelineRepair"}}}
+        "202":
+          description: Started
+          content: {application/json: {schema: {$ref: "#/components/schemas/PipelineRepair"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409":
+          description: The worker runs 64 repairs
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Denied"}
         default: {$ref: "#/components/responses/OtherError"}
@@ -3410,6 +3461,56 @@ components:
         notes: {type: array, items: {type: string}}
         unread_records: {type: integer, minimum: 0, description: "Beyond 5,000 in a partition, it includes transaction markers"}
         confirmations: {$ref: "#/components/schemas/Confirmations"}
+    PipelineRepair:
+      type: object
+      required: [id, state, phase, results, plan]
+      properties:
+        id: {type: string, description: Empty for a dry run}
+        state: {enum: [running, finished]}
+        phase: {type: string}
+        reason: {type: [string, "null"], description: Why it ended early}
+        results:
+          type: array
+          items:
+            type: object
+            properties:
+              operation: {type: string}
+              failures: {type: array, items: {type: string}, description: Empty after a success}
+        plan:
+          type: object
+          description: What is still to do
+          properties:
+            items: {type: array, items: {$ref: "#/components/schemas/RepairItem"}}
+            lines: {type: array, items: {type: string}, description: The items in words}
+            awaited: {$ref: "#/components/schemas/Explanations"}
+            manual:
+              type: array
+              description: The problems that need a person
+              items:
+                type: object
+                properties:
+                  problem: {$ref: "#/components/schemas/Explanations/items"}
+                  reasons: {type: array, items: {type: string}, description: Why a repair does not run its commands}
+                  is_tried: {type: boolean, description: This repair has run a fix for it}
+            advice: {$ref: "#/components/schemas/Steps"}
+            connectors:
+              type: array
+              items: {type: object, properties: {name: {type: string}, health: {type: string}}}
+    RepairItem:
+      type: object
+      required: [action, connector, effects]
+      properties:
+        action: {enum: [restart, resync, repair_by_key]}
+        connector: {type: string, description: "The source of a resynchronization, and otherwise the sink"}
+        table: {type: [string, "null"], description: "A table, the topic of a restart, or null for all tables of a sink"}
+        effects:
+          type: array
+          items:
+            type: object
+            required: [sink, kind]
+            properties:
+              sink: {type: string}
+              kind: {enum: [empties, deletes, deletes_any, appends]}
     RemovalItem:
       type: object
       required: [kind, name, message, actions]
@@ -3526,6 +3627,10 @@ components:
               other_sinks: {type: array, items: {type: string}, description: They receive its rows and do not keep them by key}
               reloaded_sinks: {type: array, items: {type: string}, description: Those of other_sinks whose files a truncation and the rows correct}
               hides_archive: {type: boolean, description: That truncation hides the archived rows of its dropped partitions}
+              emptied_sinks: {type: array, items: {type: string}, description: Their copies are empty until the rows arrive}
+              needs_no_limit: {type: boolean, description: That may remove more rows than the limit on deletes allows}
+              hazard: {enum: [other_server, held, archive, null], description: What only a person should accept}
+              topics: {type: array, items: {type: string}, description: The topics that may receive its rows}
               sinks:
                 type: array
                 items:

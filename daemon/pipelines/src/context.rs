@@ -5,6 +5,7 @@ use crate::{
     databases::Databases,
     error::{ErrorKind, Pending, PipelineError},
     log_admin::LogAdmin,
+    repair_runs::Runs,
 };
 use levada_connect::{herder::HerderHandle, schemas::SchemaRegistry};
 use levada_connector_api::Config;
@@ -21,12 +22,14 @@ pub struct PipelineState {
     /// The sources that this worker has deleted and whose slots remain, each with the time of the slot's last check. Only these
     /// configurations have the credentials for that check, and they are never stored.
     pub(crate) deleted_sources: parking_lot::Mutex<Vec<(Config, Option<Instant>)>>,
+    /// The runs of `levada repair`.
+    pub(crate) repairs: Runs,
 }
 
 impl PipelineState {
     /// The state of a worker that has just started.
     pub fn new(built_in: Databases) -> Self {
-        Self { built_in, changing: Mutex::default(), deleted_sources: parking_lot::Mutex::default() }
+        Self { built_in, changing: Mutex::default(), deleted_sources: parking_lot::Mutex::default(), repairs: Runs::default() }
     }
 
     /// The built-in databases, and those of the libraries that are installed now.

@@ -7,9 +7,9 @@ use crate::{
     v1::Problem,
 };
 use levada_connector_api::{Config, Progress, TaskState};
-use levada_monitor::health::{CauseKind, Circumstances};
-use levada_reconciler::{ChangedTable, CopyFreshness};
-use levada_verify::Report;
+use levada_monitor::{health::{CauseKind, Circumstances}, repair::Resync};
+use levada_reconciler::{ChangedTable, CopyFreshness, ResyncRequest};
+use levada_verify::{Report, Request};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -31,6 +31,8 @@ pub enum Command<'a> {
     Resume,
     /// Stops it.
     Stop,
+    /// Restarts its instance and its tasks.
+    Restart,
     /// Restarts its instance and its tasks if they have failed.
     RestartFailed,
     /// Restarts a sink that a cutover has retired, and records the cutover in its events.
@@ -92,6 +94,12 @@ pub trait ConnectorControl: Send + Sync {
     fn changed_tables<'a>(&'a self, source: &'a str) -> Pending<'a, Vec<ChangedTable>>;
     /// The report of one verification of a sink.
     fn verification<'a>(&'a self, sink: &'a str, id: &'a str) -> Pending<'a, Report>;
+    /// Starts a verification of a sink.
+    fn verify<'a>(&'a self, sink: &'a str, request: &'a Request) -> Pending<'a, Report>;
+    /// Starts a resynchronization of a source's tables, or only plans it.
+    fn resync<'a>(&'a self, source: &'a str, request: &'a ResyncRequest) -> Pending<'a, Resync>;
+    /// The report of one resynchronization of a source.
+    fn resync_of<'a>(&'a self, source: &'a str, id: &'a str) -> Pending<'a, Resync>;
 }
 
 impl dyn ConnectorControl {

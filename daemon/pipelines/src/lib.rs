@@ -2,7 +2,7 @@
 //!
 //! A pipeline has no state of its own; `members` derives it from the connectors. So a change that has failed at any
 //! step can be repeated. [`pipeline`] has the operations on all pipelines, and [`mirror`] those that only mirrors have.
-//! [`leftovers`] reports what remains of deleted connectors.
+//! [`leftovers`] reports what remains of deleted connectors, and [`repair`] runs the recommended fixes.
 //!
 //! Each operation takes a [`Context`]. It changes connectors only through [`ConnectorControl`], and topics and consumer
 //! groups only through [`LogAdmin`].
@@ -23,6 +23,8 @@ mod mirror_name;
 mod pause;
 pub mod pipeline;
 mod removal;
+pub mod repair;
+mod repair_runs;
 mod revision;
 mod selection;
 mod settings;

@@ -315,7 +315,7 @@ pub(crate) fn address(cx: &Context, member: &Member) -> String {
     member.profile.address.clone().unwrap_or_else(|| cx.databases().address(&member.config))
 }
 
-async fn health(cx: &Context, connector: &str) -> Health {
+pub(crate) async fn health(cx: &Context, connector: &str) -> Health {
     cx.control.health(connector).await.unwrap_or_else(|error| unknown_health(connector, &error))
 }
 

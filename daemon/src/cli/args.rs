@@ -88,6 +88,8 @@ pub(super) enum Command {
     Logs(LogsArgs),
     /// Diagnose the cluster and its connectors: the cause of each problem, and the fix
     Why(WhyArgs),
+    /// Run the fixes that `why` recommends for all tables of a pipeline, and show what needs a person
+    Repair(super::repair::RepairArgs),
     /// Compare a sink's target with its source while writes continue, and repair it
     Verify(super::verify::VerifyArgs),
     /// Resynchronize a CDC source's tables: read them again, and replace their rows in the targets

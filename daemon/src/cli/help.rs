@@ -7,7 +7,7 @@ use std::{ffi::OsString, fmt::Write, process::ExitCode};
 /// A command that no group names is listed under the last one.
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Run pipelines", &["serve", "prepare", "pipelines", "connectors", "tasks", "offsets", "plugins", "dlq"]),
-    ("Diagnose and repair", &["why", "top", "logs", "health", "doctor", "verify", "resync", "freshness"]),
+    ("Diagnose and repair", &["why", "repair", "top", "logs", "health", "doctor", "verify", "resync", "freshness"]),
     ("Mirror databases", &["mirror", "mirrors", "cutover"]),
     ("Work with topics", &["topics", "groups", "schemas", "produce", "consume"]),
     ("Manage nodes", &["config", "cluster", "backup", "restore", "users", "acls", "support-bundle"]),

@@ -37,6 +37,7 @@ mod records;
 mod reload;
 mod remote;
 mod renamed_loggers;
+mod repair;
 mod restore;
 mod resync;
 mod schemas;
@@ -80,7 +81,7 @@ impl CliError {
         Self { code: 3, message: message.into() }
     }
 
-    /// `connectors diff` or `verify` found a difference, or `freshness` an incomplete table.
+    /// `connectors diff` or `verify` found a difference, `freshness` an incomplete table, or `repair` a problem for a person.
     fn drift(message: impl Into<String>) -> Self {
         Self { code: 4, message: message.into() }
     }
@@ -143,6 +144,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, version: &'static str
         Command::Why(arguments) => why::run(&arguments),
         Command::Cutover(arguments) => cutover::run(&arguments),
         Command::Freshness(arguments) => freshness::run(&arguments),
+        Command::Repair(arguments) => repair::run(&arguments),
         Command::Resync(arguments) => resync::run(&arguments),
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Top(arguments) => top::run(&arguments),

@@ -80,6 +80,7 @@ pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
         all: arguments.all,
         max_deletes: arguments.max_deletes,
         dry_run: true,
+        cautious: false,
     };
     let data = post(&path, json!(request))?;
     let plan: Resync = decode(&data)?;

@@ -7,6 +7,7 @@ use levada_bus::BoxFuture;
 use levada_connect::{herder::Precondition, validate::RawConfig};
 use levada_connector_api::{self as api, Config, ConnectorError, Diagnostic, SourceOffset};
 use levada_monitor::{control::Connectors, monitor::GroupProgress, repair::TopicReaders};
+use levada_monitor::repair::{Resync, ResyncRequest};
 use levada_reconciler::{ChangedTable, CopyFreshness, Readers};
 use levada_table_sync::setup::{
     database::{Endpoint, Ownership, ServerObject, ServerObjectKind, SlotObservation, SourceDatabase, SourceSlot},
@@ -110,6 +111,18 @@ impl ConnectorControl for Cluster {
 
     fn health<'a>(&'a self, name: &'a str) -> Pending<'a, Health> {
         self.world.read("health", Health { name: name.to_owned(), state: "HEALTHY".to_owned(), ..Health::default() })
+    }
+
+    fn verify<'a>(&'a self, _: &'a str, _: &'a levada_verify::Request) -> Pending<'a, levada_verify::Report> {
+        unreachable!()
+    }
+
+    fn resync<'a>(&'a self, _: &'a str, _: &'a ResyncRequest) -> Pending<'a, Resync> {
+        unreachable!()
+    }
+
+    fn resync_of<'a>(&'a self, _: &'a str, _: &'a str) -> Pending<'a, Resync> {
+        unreachable!()
     }
 
     fn first_task<'a>(&'a self, _: &'a str) -> Pending<'a, TaskReport> {

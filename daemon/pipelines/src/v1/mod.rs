@@ -5,6 +5,7 @@ mod cutover;
 mod explanations;
 mod mirrors;
 mod pipelines;
+mod repairs;
 
 pub use connectors::{ConnectorLeftovers, Problem, VerificationSummary};
 pub use cutover::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult};
@@ -17,4 +18,8 @@ pub use pipelines::{
     ColumnState, Confirmation, ConfirmationKind, DeletedConnector, ObjectKind, Pipeline, PipelineConnector,
     PipelineEdit, PipelineEditPlan, PipelineKind, PipelineRemoval, PipelineSettings, PipelineStateChange, RemovalItem,
     TableChoice,
+};
+pub use repairs::{
+    ManualProblem, PipelineRepair, RepairAction, RepairEffect, RepairEffectKind, RepairItem, RepairPlan, RepairRequest,
+    RepairResult, RepairedConnector,
 };

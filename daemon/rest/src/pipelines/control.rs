@@ -8,7 +8,7 @@ use crate::{
     connectors::SEGMENT,
     entity_tag,
     error::{RestError, kind_of},
-    v1::{ChangedTable, CopyFreshness, PipelineSql},
+    v1::{ChangedTable, CopyFreshness, PipelineSql, Resync, ResyncRequest},
 };
 use axum::{
     Router,
@@ -65,6 +65,7 @@ impl Call {
             Command::Pause => Self::new(Method::PUT, format!("{path}/pause")),
             Command::Resume => Self::new(Method::PUT, format!("{path}/resume")),
             Command::Stop => Self::new(Method::PUT, format!("{path}/stop")),
+            Command::Restart => Self::new(Method::POST, format!("{path}/restart?includeTasks=true")),
             Command::RestartFailed => {
                 Self::new(Method::POST, format!("{path}/restart?includeTasks=true&onlyFailed=true"))
             }
@@ -101,7 +102,11 @@ impl RoutedControl {
     }
 
     fn read<T: DeserializeOwned + 'static>(&self, connector: &str, resource: &str) -> Pending<'_, T> {
-        let call = Call::new(Method::GET, format!("/v1/connectors/{}/{resource}", encoded(connector)));
+        self.call(Method::GET, connector, resource, None)
+    }
+
+    fn call<T: DeserializeOwned + 'static>(&self, method: Method, connector: &str, resource: &str, body: Option<Value>) -> Pending<'_, T> {
+        let call = Call { body, ..Call::new(method, format!("/v1/connectors/{}/{resource}", encoded(connector))) };
         Box::pin(async move { serde_json::from_value(self.send(&call).await?).map_err(failed) })
     }
 
@@ -180,6 +185,18 @@ impl ConnectorControl for RoutedControl {
 
     fn verification<'a>(&'a self, sink: &'a str, id: &'a str) -> Pending<'a, Report> {
         self.read(sink, &format!("verifications?id={}", encoded(id)))
+    }
+
+    fn verify<'a>(&'a self, sink: &'a str, request: &'a levada_verify::Request) -> Pending<'a, Report> {
+        self.call(Method::POST, sink, "verifications", Some(json!(request)))
+    }
+
+    fn resync<'a>(&'a self, source: &'a str, request: &'a ResyncRequest) -> Pending<'a, Resync> {
+        self.call(Method::POST, source, "resync", Some(json!(request)))
+    }
+
+    fn resync_of<'a>(&'a self, source: &'a str, id: &'a str) -> Pending<'a, Resync> {
+        self.read(source, &format!("resync?id={}", encoded(id)))
     }
 }
 

@@ -6,13 +6,13 @@ use crate::{
     entity_tag::{IfMatch, Tagged, tagged},
     error::RestError,
     extract::{JsonBody, Params, Query},
-    v1::{Pipeline, PipelineEdit, PipelineEditPlan, PipelineRemoval, PipelineSettings, PipelineStateChange},
+    v1::{Pipeline, PipelineEdit, PipelineEditPlan, PipelineRemoval, PipelineRepair, PipelineSettings, PipelineStateChange, RepairRequest},
 };
 use axum::{
     Json,
     http::{HeaderMap, StatusCode},
 };
-use levada_pipelines::{Context, pipeline};
+use levada_pipelines::{Context, pipeline, repair};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
@@ -51,6 +51,24 @@ pub(crate) async fn edit(
     let request: PipelineEdit = body::typed(body)?;
     let headers = audit::dry_run(request.dry_run);
     Ok((headers, Json(pipeline::edit(cx, params.get(0).to_owned(), request, expected).await?)))
+}
+
+/// `POST /v1/pipelines/{pipeline}/repair`.
+pub(crate) async fn start_repair(
+    cx: Context,
+    params: Params,
+    JsonBody(body): JsonBody,
+) -> Result<(StatusCode, HeaderMap, Json<PipelineRepair>)> {
+    let request: RepairRequest = body::typed(body)?;
+    let headers = audit::dry_run(request.dry_run);
+    let status = if request.dry_run { StatusCode::OK } else { StatusCode::ACCEPTED };
+
+    Ok((status, headers, Json(repair::start(cx, params.get(0).to_owned(), request).await?)))
+}
+
+/// `GET /v1/pipelines/{pipeline}/repair`.
+pub(crate) async fn get_repair(cx: Context, params: Params, query: Query) -> Result<Json<PipelineRepair>> {
+    Ok(Json(repair::get(&cx, params.get(0), query.first("id"))?))
 }
 
 /// `GET /v1/pipelines/{pipeline}/removal`.

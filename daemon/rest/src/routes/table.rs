@@ -103,6 +103,8 @@ pub(crate) static API: &[Route] = routes! {
     // Needs the operate role, because it connects to the database.
     GET    "/v1/pipelines/{pipeline}/settings" => pipelines::routes::settings, Operate, CatchUp;
     GET    "/v1/pipelines/{pipeline}/removal" => pipelines::routes::removal, Admin, CatchUp;
+    GET    "/v1/pipelines/{pipeline}/repair" => pipelines::routes::get_repair, Admin, FirstWorker;
+    POST   "/v1/pipelines/{pipeline}/repair" => pipelines::routes::start_repair, Admin, FirstWorker;
     GET    "/v1/pipelines/{pipeline}/sql" => views::of_pipeline, Read, CatchUp;
     GET    "/v1/mirrors" => pipelines::mirrors::list, Read, CatchUp;
     POST   "/v1/mirrors" => pipelines::mirrors::create, Admin, FirstWorker;

@@ -65,6 +65,7 @@ files! {
     "pipeline-charts.js": SCRIPT,
     "pipeline-dialogs.js": SCRIPT,
     "pipeline-edit.js": SCRIPT,
+    "pipeline-repair.js": SCRIPT,
     "pipeline-stages.js": SCRIPT,
     "pipeline-tables.js": SCRIPT,
     "pipeline-verify.js": SCRIPT,

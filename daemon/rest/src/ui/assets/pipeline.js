@@ -11,6 +11,7 @@ import { editPipeline } from "./pipeline-edit.js";
 import { stages } from "./pipeline-stages.js";
 import { completeness, tablesCard } from "./pipeline-tables.js";
 import { verifiableSinks, verifications } from "./pipeline-verify.js";
+import { mayBeRepaired, repairPipeline } from "./pipeline-repair.js";
 import { problemSections } from "./problems.js";
 import { confirmResync, resyncText } from "./resync.js";
 import { viewsCard } from "./views.js";
@@ -66,6 +67,7 @@ export async function show({ main, life, parts: [wanted] }) {
   const runs = verifications();
   const cards = stages(runs.describe);
   const verify = button("admin", "Verify", () => runs.start(pipeline));
+  const repair = button("main.admin", "Repair pipeline…", () => repairPipeline(name));
   const addTarget = h("a.button.admin", { href: path`#/add-target/${name}` }, "Add a target");
   const summary = h("p.lead");
   const pause = button("operate", "Pause", () => put(`${at}/pause`));
@@ -77,7 +79,7 @@ export async function show({ main, life, parts: [wanted] }) {
     h("div.head", {},
       h("div.grow", {},
         h("div.crumb", {}, h("a", { href: "#/pipelines" }, "Pipelines")), h("div.row", {}, h("h1", {}, name), health), summary),
-      h("div.row", {}, resume, pause, verify, addTarget, mirror?.buttons,
+      h("div.row", {}, repair, resume, pause, verify, addTarget, mirror?.buttons,
         button("admin", "Edit…", () => editPipeline(pipeline)), button("danger.admin", "Remove…", remove))),
     problems.element, notice, cards.element, mirror?.figures, pipelineCharts(() => pipeline, life),
     tables.element, applications.element, mirror?.migrations, problems.notes,
@@ -87,6 +89,7 @@ export async function show({ main, life, parts: [wanted] }) {
     fill(health, badge(pipeline.health));
     say(summary, completeness(pipeline));
     verify.hidden = !verifiableSinks(pipeline).length;
+    repair.hidden = !mayBeRepaired(pipeline);
     addTarget.hidden = !pipeline.source;
     pause.hidden = pipeline.sinks.every(isHalted);
     resume.hidden = !connectorsOf(pipeline).some(isHalted);

@@ -1,0 +1,67 @@
+//! Reads what the plan of a repair depends on.
+
+use crate::{
+    context::Context,
+    control::Health,
+    error::{ErrorKind, Result},
+    members::Members,
+    status,
+};
+use levada_monitor::facts::RunState;
+use levada_reconciler::{ResyncRequest, ResyncTable};
+use std::collections::BTreeMap;
+
+/// One pipeline at one moment.
+pub(super) struct Facts {
+    pub pipeline: String,
+    pub source: String,
+    /// The source's health, and then those of the sinks.
+    pub healths: Vec<Health>,
+    pub run_states: BTreeMap<String, RunState>,
+    /// An error if the source cannot resynchronize tables at present.
+    pub tables: Result<Tables>,
+}
+
+/// The tables of a source.
+#[derive(Default)]
+pub(super) struct Tables {
+    /// What a resynchronization would do to each captured table.
+    pub captured: Vec<ResyncTable>,
+    /// The reported ones that the worker does not correct by itself.
+    pub reported: Vec<String>,
+}
+
+pub(super) async fn gather(cx: &Context, members: &Members) -> Facts {
+    let source = members.source_name();
+
+    let mut healths = Vec::new();
+    let mut run_states = BTreeMap::new();
+    for name in [source.clone()].into_iter().chain(members.sink_names()) {
+        healths.push(status::health(cx, &name).await);
+        run_states.insert(name.clone(), cx.monitor.facts(&name).run);
+    }
+
+    let is_sound = healths.iter().all(|health| health.causes.is_empty());
+    let tables = if is_sound { Ok(Tables::default()) } else { tables(cx, &source).await };
+
+    Facts { pipeline: members.name.clone(), source, healths, run_states, tables }
+}
+
+async fn tables(cx: &Context, source: &str) -> Result<Tables> {
+    // A limit would have the whole request rejected for one table. A worker of an earlier release, which names no
+    // hazards, rejects `cautious`.
+    let request =
+        ResyncRequest { dry_run: true, cautious: true, max_deletes: Some(u64::MAX), ..ResyncRequest::default() };
+    let captured = cx.control.resync(source, &ResyncRequest { all: true, ..request.clone() }).await?.tables;
+
+    let mut reported = match cx.control.resync(source, &request).await {
+        Ok(plan) => plan.tables.into_iter().map(|table| table.table).collect(),
+        // No table is reported.
+        Err(error) if error.kind() == ErrorKind::Invalid => Vec::new(),
+        Err(error) => return Err(error),
+    };
+
+    let changes = cx.control.changed_tables(source).await?;
+    reported.retain(|table| !changes.iter().any(|change| change.table == *table && change.is_automatic));
+    Ok(Tables { captured, reported })
+}

@@ -1,0 +1,263 @@
+//! Decides which recommended fixes a repair runs, and which problems it leaves to a person (invariant 15). Pure.
+//!
+//! It reads kinds and fixes, and no message.
+
+use super::{
+    facts::{Facts, Tables},
+    items::covers,
+    wording::{self, Obstacle},
+};
+use crate::{
+    control::Health,
+    explanation::explain,
+    v1::{
+        Explanation, Level, ManualProblem, Operation, RepairAction, RepairEffect, RepairEffectKind, RepairItem,
+        RepairPlan, RepairedConnector, ReportSummary,
+    },
+};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, ResyncTables};
+use levada_monitor::facts::RunState;
+use levada_reconciler::{Hazard, ResyncTable};
+use levada_table_sync::kinds::{NEEDS_RESYNC, RESYNCHRONIZING, TABLE_INCOMPLETE};
+use std::collections::BTreeSet;
+
+const AWAITING_RESUMPTION: &str = "awaiting_resumption";
+
+/// The kinds of report that the source's rows alone end. Other kinds offer the same fixes, but only after a person has
+/// changed something or accepted a loss, as for a withheld column or a missing file. So a new kind is not run.
+const ENDED_BY_ROWS: [&str; 8] = [
+    "application_incomplete",
+    AWAITING_RESUMPTION,
+    "copy_in_doubt",
+    "gap",
+    "incomplete_files",
+    "reload_discarded",
+    "table_changed",
+    "target_differs",
+];
+
+type Choice = Result<RepairItem, Obstacle>;
+
+/// The plan for a pipeline. It leaves out the `tried` items, so that a fix that has not helped is not repeated.
+pub(super) fn plan(facts: &Facts, max_deletes: Option<u64>, tried: &[RepairItem]) -> RepairPlan {
+    let planner = Planner { facts, max_deletes };
+    let problems = explain(&facts.healths.iter().map(Health::reports).collect::<Vec<_>>());
+
+    let mut plan = RepairPlan::default();
+    let mut items = BTreeSet::new();
+    let mut needed_limit = None;
+    for problem in problems.into_iter().filter(|problem| problem.level != Level::Note) {
+        if planner.ends_by_itself(&problem) {
+            plan.awaited.push(problem);
+            continue;
+        }
+
+        let choices = planner.choices(&problem);
+        let has_no_fix = choices.is_empty();
+
+        let mut obstacles = BTreeSet::new();
+        for choice in choices {
+            match choice {
+                Ok(item) if tried.iter().any(|earlier| covers(earlier, &item)) => obstacles.insert(Obstacle::Tried),
+                Ok(item) => items.insert(item),
+                Err(obstacle) => obstacles.insert(obstacle),
+            };
+        }
+
+        needed_limit = needed_limit.max(obstacles.iter().filter_map(Obstacle::needed_limit).max());
+        if has_no_fix || !obstacles.is_empty() {
+            let reasons = obstacles.iter().map(ToString::to_string).collect();
+            plan.manual.push(ManualProblem { problem, reasons, is_tried: obstacles.contains(&Obstacle::Tried) });
+        }
+    }
+
+    // An item for all tables of a sink sorts before those for single tables, and replaces them.
+    plan.items = items.into_iter().collect();
+    plan.items.dedup_by(|item, earlier| covers(earlier, item));
+
+    plan.lines = wording::lines(&plan.items, max_deletes);
+    plan.advice = wording::advice(&facts.pipeline, !plan.items.is_empty(), max_deletes, needed_limit);
+    for Health { name, state, .. } in &facts.healths {
+        plan.connectors.push(RepairedConnector { name: name.clone(), health: state.clone() });
+    }
+    plan
+}
+
+struct Planner<'a> {
+    facts: &'a Facts,
+    max_deletes: Option<u64>,
+}
+
+impl Planner<'_> {
+    fn diagnostic(&self, report: &ReportSummary) -> Option<&Diagnostic> {
+        let health = self.facts.healths.iter().find(|health| health.name == report.connector)?;
+        health.problems.iter().find(|problem| problem.id == report.id).map(|problem| &problem.diagnostic)
+    }
+
+    /// The report that names the cause of an unhealthy connector. The fix of a mere risk is a user's choice.
+    fn cause(&self, problem: &Explanation) -> Option<&Diagnostic> {
+        if problem.level != Level::Cause {
+            return None;
+        }
+        self.diagnostic(problem.reports.first()?)
+    }
+
+    fn tables(&self) -> Result<&Tables, Obstacle> {
+        self.facts.tables.as_ref().map_err(|error| Obstacle::Unavailable(error.message().to_owned()))
+    }
+
+    fn check_running(&self, connector: &str) -> Result<(), Obstacle> {
+        match self.facts.run_states.get(connector) {
+            Some(RunState::Starting | RunState::Working) => Ok(()),
+            Some(_) => Err(Obstacle::Halted(connector.to_owned())),
+            None => Err(Obstacle::OtherPipeline(connector.to_owned())),
+        }
+    }
+
+    fn check_limit(&self, needed: Option<u64>) -> Result<(), Obstacle> {
+        match needed {
+            Some(rows) if self.max_deletes < needed => Err(Obstacle::Limit(rows)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the worker is correcting it, and no connector keeps it from that.
+    fn ends_by_itself(&self, problem: &Explanation) -> bool {
+        let Some(cause) = self.cause(problem) else { return false };
+        if cause.kind.name() == AWAITING_RESUMPTION {
+            return self.resumes_by_itself();
+        }
+
+        let mut involved = problem.connectors.iter().chain([&self.facts.source]);
+        [RESYNCHRONIZING, TABLE_INCOMPLETE].contains(&cause.kind)
+            && involved.all(|connector| self.check_running(connector).is_ok())
+    }
+
+    /// Whether the source continues after its gap without a user. Otherwise its change logs report an objection.
+    fn resumes_by_itself(&self) -> bool {
+        let Ok(Tables { captured, .. }) = self.tables() else { return false };
+        let mut reports = self.facts.healths.iter().flat_map(|health| &health.problems).map(|one| &one.diagnostic);
+
+        captured.iter().any(|table| !table.reloaded_sinks.is_empty())
+            && captured.iter().all(|table| table.hazard != Some(Hazard::OtherServer))
+            && !reports.any(|report| report.kind == NEEDS_RESYNC && report.table.is_none())
+    }
+
+    /// The items of a problem's action, or what prevents each. Empty if a step of that action is a person's.
+    fn choices(&self, problem: &Explanation) -> Vec<Choice> {
+        let Some(cause) = self.cause(problem) else { return Vec::new() };
+        let is_ended_by_rows = ENDED_BY_ROWS.contains(&cause.kind.name());
+
+        let mut choices = Vec::new();
+        for step in &problem.action {
+            let of_step = match &step.operation {
+                Some(Operation::Restart(sink)) if cause.kind == DiagnosticKind::TABLE_STOPPED => {
+                    Ok(self.restart(sink, problem))
+                }
+                Some(Operation::Fix(Fix::Resync { source: Some(source), tables, max_deletes })) if is_ended_by_rows => {
+                    self.resync(source, tables, *max_deletes)
+                }
+                Some(Operation::Fix(Fix::Repair { sink, table })) if is_ended_by_rows => {
+                    self.repair_by_key(sink, table.as_deref(), None).map(|item| vec![Ok(item)])
+                }
+                _ => return Vec::new(),
+            };
+            choices.extend(of_step.unwrap_or_else(|obstacle| vec![Err(obstacle)]));
+        }
+        choices
+    }
+
+    /// A retry does no harm, and only it shows whether a person has removed the cause meanwhile.
+    fn restart(&self, sink: &str, problem: &Explanation) -> Vec<Choice> {
+        let own = problem.reports.iter().filter(|report| report.connector == sink);
+        let stops = own.filter_map(|report| self.diagnostic(report));
+        let topics = stops.filter(|stop| stop.kind == DiagnosticKind::TABLE_STOPPED).filter_map(|stop| stop.topic.clone());
+
+        let item = |topic| RepairItem {
+            action: RepairAction::Restart,
+            connector: sink.to_owned(),
+            table: Some(topic),
+            effects: Vec::new(),
+        };
+        topics.map(item).map(Ok).collect()
+    }
+
+    fn resync(&self, source: &str, wanted: &ResyncTables, limit: Option<u64>) -> Result<Vec<Choice>, Obstacle> {
+        if source != self.facts.source {
+            return Err(Obstacle::OtherPipeline(source.to_owned()));
+        }
+
+        // A source that waits before a gap is stalled, and this is what resumes it.
+        let mut reports = self.facts.healths.iter().take(1).flat_map(|health| &health.problems);
+        if !reports.any(|report| report.diagnostic.kind.name() == AWAITING_RESUMPTION) {
+            self.check_running(source)?;
+        }
+
+        let Tables { captured, reported } = self.tables()?;
+        let is_wanted = |table: &&ResyncTable| match wanted {
+            ResyncTables::All => true,
+            ResyncTables::Reported => reported.contains(&table.table),
+            ResyncTables::One(name) => is_named(table, name),
+        };
+        Ok(captured.iter().filter(is_wanted).map(|table| self.resync_table(table, limit)).collect())
+    }
+
+    fn resync_table(&self, table: &ResyncTable, limit: Option<u64>) -> Choice {
+        if let Some(hazard) = table.hazard {
+            return Err(Obstacle::Hazard(hazard));
+        }
+
+        // A user's limit always binds, and a truncation can keep to none.
+        if table.needs_no_limit || (self.max_deletes.is_some() && !table.emptied_sinks.is_empty()) {
+            self.check_limit(Some(u64::MAX))?;
+        }
+        self.check_limit(limit)?;
+
+        let is_unlimited = table.has_lost_rows && self.max_deletes.is_none();
+        let deletes = if is_unlimited { RepairEffectKind::DeletesAny } else { RepairEffectKind::Deletes };
+        let keyed = table.sinks.iter().map(|own| (&own.sink, deletes));
+        let others = table.other_sinks.iter().map(|sink| (sink, RepairEffectKind::Appends));
+
+        let mut effects = Vec::new();
+        for (sink, kind) in keyed.chain(others) {
+            // The rows could expire before that sink reads them, and the resynchronization would wait for it.
+            self.check_running(sink)?;
+
+            let kind = if table.emptied_sinks.contains(sink) { RepairEffectKind::Empties } else { kind };
+            effects.push(RepairEffect { sink: sink.clone(), kind });
+        }
+
+        let connector = self.facts.source.clone();
+        Ok(RepairItem { action: RepairAction::Resync, connector, table: Some(table.table.clone()), effects })
+    }
+
+    fn repair_by_key(&self, sink: &str, table: Option<&str>, limit: Option<u64>) -> Choice {
+        let captured = &self.tables()?.captured;
+        let compared: Vec<_> = captured.iter().filter(|own| table.is_none_or(|name| is_named(own, name))).collect();
+        if compared.is_empty() {
+            return Err(Obstacle::OtherPipeline(table.unwrap_or(sink).to_owned()));
+        }
+
+        // A repair by key keeps the rows of an archive.
+        let mut hazards = compared.iter().filter_map(|own| own.hazard);
+        if let Some(hazard) = hazards.find(|hazard| *hazard != Hazard::Archive) {
+            return Err(Obstacle::Hazard(hazard));
+        }
+
+        self.check_running(&self.facts.source)?;
+        self.check_running(sink)?;
+        self.check_limit(limit)?;
+
+        Ok(RepairItem {
+            action: RepairAction::RepairByKey,
+            connector: sink.to_owned(),
+            table: table.map(str::to_owned),
+            effects: vec![RepairEffect { sink: sink.to_owned(), kind: RepairEffectKind::Deletes }],
+        })
+    }
+}
+
+/// A sink's reports know only the topic of a table.
+fn is_named(table: &ResyncTable, name: &str) -> bool {
+    table.table == name || table.topics.iter().any(|topic| topic == name)
+}

@@ -1,0 +1,178 @@
+//! `levada repair`: shows a pipeline's plan, has the node run it, and says what remains.
+
+use super::{
+    CliError, complete,
+    output::{self, Format, Output, clean},
+    problems,
+    remote::{Access, Rest, block_on, decode},
+};
+use clap::Args;
+use clap_complete::ArgValueCandidates;
+use levada_env::{
+    Instant,
+    time::{self, Duration},
+};
+use levada_rest::v1::{Level, PipelineRepair, RepairPlan, RepairRequest, RepairResult};
+use levada_verify::State;
+use reqwest::Method;
+use serde_json::json;
+
+const POLL: Duration = Duration::from_millis(300);
+/// The failures of one operation that the text lists.
+const MAX_FAILURES: usize = 10;
+
+/// `levada repair`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "Examples:
+  levada repair shop
+  levada repair shop --yes --timeout 50m
+
+The exit code is 0 if no problem makes the pipeline unhealthy any more, 4 if one needs a person, 2 if a script lacks --yes, and 1 if the repair has failed or is still running.")]
+pub(super) struct RepairArgs {
+    /// Pipeline or mirror
+    #[arg(add = ArgValueCandidates::new(complete::connectors))]
+    pub pipeline: String,
+    /// Most rows to delete from a table, or `all` [default: 1 % of its rows, unless a migration explains more]
+    #[arg(long, value_name = "ROWS", value_parser = super::resync::delete_limit)]
+    pub max_deletes: Option<u64>,
+    /// Only show the plan
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask before rows are deleted or a table is emptied
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Stop waiting after this time, such as 90s or 2h; the repair continues
+    #[arg(long, value_name = "DURATION", value_parser = super::duration::timeout_ms)]
+    pub timeout: Option<u64>,
+    #[command(flatten)]
+    pub access: Access,
+}
+
+fn route(pipeline: &str) -> [&str; 4] {
+    ["v1", "pipelines", pipeline, "repair"]
+}
+
+async fn post(rest: &Rest, pipeline: &str, request: &RepairRequest) -> Result<PipelineRepair, CliError> {
+    decode(&rest.call(Method::POST, &route(pipeline), &[], Some(&json!(request))).await?)
+}
+
+/// Runs `levada repair`.
+pub(super) fn run(arguments: &RepairArgs) -> Result<(), CliError> {
+    let rest = Rest::new(&arguments.access.target()?)?;
+    let format = arguments.access.output;
+
+    let request = RepairRequest { dry_run: true, max_deletes: arguments.max_deletes, confirmed: None };
+    let planned = block_on(post(&rest, &arguments.pipeline, &request))?;
+    if arguments.dry_run {
+        return print(&planned, format);
+    }
+
+    let plan = &planned.plan;
+    if plan.items.is_empty() && plan.awaited.is_empty() {
+        print(&planned, format)?;
+        return outcome(&planned);
+    }
+
+    output::say(&plan.lines.join("\n"));
+    let changes_rows = plan.items.iter().any(|item| !item.effects.is_empty());
+    if changes_rows && !arguments.yes && !output::confirm_strictly("Repair?", true)? {
+        return Err(CliError::runtime("nothing was changed"));
+    }
+
+    let confirmed = if arguments.yes { None } else { Some(plan.items.clone()) };
+    let ended = block_on(follow(&rest, arguments, &RepairRequest { dry_run: false, confirmed, ..request }))?;
+    print(&ended, format)?;
+    outcome(&ended)
+}
+
+/// The lines with which `levada why` points to this command. A user who may not repair, or an older node, gets none.
+pub(super) async fn advice(rest: &Rest, pipeline: &str) -> Vec<String> {
+    let request = RepairRequest { dry_run: true, ..RepairRequest::default() };
+    let plan = post(rest, pipeline, &request).await.unwrap_or_default().plan;
+    plan.advice.iter().map(ToString::to_string).collect()
+}
+
+/// Starts a repair, and waits for its end. An interrupt leaves it running.
+async fn follow(rest: &Rest, arguments: &RepairArgs, request: &RepairRequest) -> Result<PipelineRepair, CliError> {
+    let lost = || CliError::runtime("the repair was lost: its worker has restarted or changed; run it again");
+    let started = Instant::now();
+
+    let mut repair = post(rest, &arguments.pipeline, request).await?;
+    let mut phase = String::new();
+    while repair.state == State::Running {
+        if repair.phase != phase {
+            output::say(&format!("{}...", repair.phase));
+            phase = repair.phase;
+        }
+        if arguments.timeout.is_some_and(|limit_ms| started.elapsed() >= Duration::from_millis(limit_ms)) {
+            return Err(CliError::runtime("the repair has not ended within --timeout, and continues on the node"));
+        }
+
+        time::sleep(POLL).await;
+        repair = decode(&rest.find_run(&route(&arguments.pipeline), &repair.id).await?.ok_or_else(lost)?)?;
+    }
+    Ok(repair)
+}
+
+fn outcome(PipelineRepair { reason, results, plan, .. }: &PipelineRepair) -> Result<(), CliError> {
+    if let Some(reason) = reason {
+        return Err(CliError::runtime(reason.clone()));
+    }
+    if !plan.items.is_empty() {
+        return Err(CliError::drift("the plan has changed, and its new part was not confirmed; run the command again"));
+    }
+    if plan.manual.iter().any(|manual| manual.problem.level == Level::Cause) {
+        return Err(CliError::drift("a problem needs a person"));
+    }
+    if results.iter().any(|result| !result.failures.is_empty()) {
+        return Err(CliError::runtime("not every operation has succeeded"));
+    }
+    Ok(())
+}
+
+fn print(repair: &PipelineRepair, format: Format) -> Result<(), CliError> {
+    let lines = repair.results.iter().flat_map(result_lines).chain(plan_lines(&repair.plan));
+    let text = lines.map(|line| clean(&line) + "\n").collect();
+
+    let mut names: Vec<_> = repair.plan.manual.iter().flat_map(|one| one.problem.connectors.clone()).collect();
+    names.sort();
+    names.dedup();
+    Output { data: json!(repair), names, text }.print(format)
+}
+
+fn result_lines(RepairResult { operation, failures }: &RepairResult) -> Vec<String> {
+    let mut lines = vec![format!("{}: {operation}.", if failures.is_empty() { "Done" } else { "Failed" })];
+    lines.extend(failures.iter().take(MAX_FAILURES).map(|failure| format!("  {failure}")));
+
+    if failures.len() > MAX_FAILURES {
+        lines.push(format!("  and {} more", failures.len() - MAX_FAILURES));
+    }
+    lines
+}
+
+/// The state of the connectors, and what remains to do.
+fn plan_lines(plan: &RepairPlan) -> Vec<String> {
+    let healths: Vec<_> = plan.connectors.iter().map(|one| format!("{} is {}", one.name, one.health)).collect();
+    let mut lines = vec![format!("Now {}.", healths.join(", "))];
+
+    if !plan.items.is_empty() {
+        lines.extend([String::new(), "A repair would do this:".to_owned()]);
+        lines.extend(plan.lines.iter().map(|line| format!("  {line}")));
+    }
+    lines.extend(plan.awaited.iter().map(|problem| format!("The worker is repairing this: {}", problem.summary)));
+
+    if plan.manual.is_empty() {
+        lines.push("Nothing needs a person.".to_owned());
+        return lines;
+    }
+
+    lines.extend([String::new(), "This needs a person:".to_owned()]);
+    for manual in &plan.manual {
+        lines.push(String::new());
+        lines.extend(problems::lines(&manual.problem, false));
+        lines.extend(problems::titled("Not repaired:", manual.reasons.clone()));
+    }
+
+    lines.extend(plan.advice.iter().flat_map(|step| [String::new(), step.to_string()]));
+    lines
+}
