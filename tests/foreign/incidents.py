@@ -1,6 +1,7 @@
 """The tutorial's pipeline, and ten common incidents in it."""
 import contextlib
 import dataclasses
+import os
 import pathlib
 from collections.abc import Callable
 from typing import Any
@@ -14,10 +15,12 @@ from test_changes_edges import cli
 from test_changes_verify import warehouse
 
 QUOTA_EXCEEDED = b"<Error><Code>QuotaExceeded</Code><Message>The bucket is full.</Message></Error>"
+# Only `orders` reaches the database sink. The migrations change the other tables too.
+TABLES = ["orders", *(f"orders_{number}" for number in range(1, int(os.environ.get("LEVADA_TEST_TABLES", "1"))))]
 
 
 class Shop(contextlib.ExitStack):
-    """The source `shop` of the table `orders`, the file sink `lake`, and the database sink `warehouse`."""
+    """The source `shop` of the `TABLES`, the file sink `lake`, and the database sink `warehouse`."""
 
     def __init__(self, node: levada.Daemon, pg: postgres.Server) -> None:
         super().__init__()
@@ -30,6 +33,8 @@ class Shop(contextlib.ExitStack):
         self.pg.sql("""CREATE ROLE app LOGIN SUPERUSER PASSWORD 'first-secret'; SELECT pg_reload_conf();
                        CREATE TABLE orders (id int PRIMARY KEY, item text, amount int, country text);
                        INSERT INTO orders VALUES (1, 'tea', 2, 'PT'), (2, 'cup', 9, 'DE'), (3, 'pot', 40, 'FR')""")
+        for table in TABLES[1:]:
+            self.pg.sql(f"CREATE TABLE {table} (LIKE orders INCLUDING ALL); INSERT INTO {table} TABLE orders")
 
         keys = {"database.user": "app", "database.password": "first-secret", "retriable.restart.connector.wait.ms": "500"}
         self.worker = create(self.node, shop=source(self.pg, **keys), lake=FILES | (lake or {"path": "lake"}))
@@ -66,22 +71,26 @@ class Expected:
     # What only the user can do or know.
     by_hand: Callable[[], Any] = lambda: None
     value: str = ""
-    # The button that is used instead of the printed commands.
-    button: str = ""
+    # The `levada repair` that ends it. Otherwise that command must leave it to a person.
+    repair: str = ""
+    # Whether `levada repair shop` can delete rows without a further option.
+    needs_yes: bool = False
+    # Whether the web UI's button is used in place of that command.
+    has_button: bool = False
     # The kinds of the findings that no repair can end.
     remaining: str = ""
 
 
 def new_mask(shop: Shop) -> Expected:
     shop.start()
-    shop.run("connectors", "config", "shop", "--set", "column.mask.with.3.chars=public.orders.item")
-    return Expected("shop lake warehouse", "mask of column item", "levada verify lake --table public.orders --repair", button="Repair")
+    shop.run("connectors", "config", "shop", "--set", "column.mask.with.3.chars=" + ",".join(f"public.{table}.item" for table in TABLES))
+    return Expected("shop lake warehouse", "mask of column item", "--repair", repair="levada repair shop", needs_yes=True, has_button=True)
 
 
 def added_default(shop: Shop) -> Expected:
     shop.start()
-    shop.pg.sql("ALTER TABLE orders ADD is_paid bool DEFAULT true")
-    return Expected("shop lake", "is_paid", "levada verify lake --table public.orders --repair")
+    shop.pg.sql("".join(f"ALTER TABLE {table} ADD is_paid bool DEFAULT true;" for table in TABLES))
+    return Expected("shop lake", "is_paid", "levada verify lake --table public.orders --repair", repair="levada repair shop", needs_yes=True)
 
 
 def lost_slot(shop: Shop) -> Expected:
@@ -91,7 +100,7 @@ def lost_slot(shop: Shop) -> Expected:
     shop.pg.sql("SELECT pg_drop_replication_slot('levada_changes_shop')")
     shop.order()
     shop.run("connectors", "resume", "shop")
-    return Expected("shop lake", "slot", "levada resync shop --all --max-deletes all", button="Resynchronize")
+    return Expected("shop lake", "slot", "levada resync shop --all --max-deletes all", repair="levada repair shop --max-deletes all")
 
 
 def wrong_password(shop: Shop) -> Expected:
@@ -136,14 +145,14 @@ def rejected_row(shop: Shop) -> Expected:
     shop.pg.sql("ALTER TABLE orders ADD CONSTRAINT small CHECK (amount < 200)", "warehouse")
     shop.order()
     return Expected("warehouse", "small", "levada connectors restart warehouse",
-                    lambda: shop.pg.sql("ALTER TABLE orders DROP CONSTRAINT small", "warehouse"))
+                    lambda: shop.pg.sql("ALTER TABLE orders DROP CONSTRAINT small", "warehouse"), repair="levada repair shop")
 
 
 def edited_copy(shop: Shop) -> Expected:
     shop.start()
     shop.pg.sql("UPDATE orders SET amount = 0 WHERE id = 1", "warehouse")
     cli(shop.node, "verify", "warehouse")
-    return Expected("warehouse", "differs", "levada verify warehouse --repair")
+    return Expected("warehouse", "differs", "levada verify warehouse --repair", repair="levada repair shop", needs_yes=True)
 
 
 def unlogged_table(shop: Shop) -> Expected:

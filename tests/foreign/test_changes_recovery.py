@@ -66,6 +66,28 @@ def test_a_lost_position_needs_no_command_and_no_reload(daemons, database):  # n
 
 
 @pytest.mark.slow
+def test_a_repair_exceeds_the_limit_only_with_its_option(daemons, pg):  # noqa: F811
+    pg.sql(f"CREATE SCHEMA copy; {TABLE}")
+    pipe = Pipeline(daemons(), pg)
+    pipe.expect("t", "id", ROWS)
+
+    lose_position(pipe, pg, "DELETE FROM copy.t WHERE id > 1")
+    pipe.resume()
+    wait_for_report(pipe, "lake", "needs_resync")
+
+    refused = cli(pipe.daemon, "repair", "shop", "--yes")
+    assert refused.returncode == 4, refused
+    assert "levada repair shop --max-deletes 299" in refused.stdout
+    pipe.expect("t", "id", ROWS)
+
+    # The lost history stays reported.
+    repaired = cli(pipe.daemon, "repair", "shop", "--yes", "--max-deletes", "299")
+    assert repaired.returncode == 0, repaired
+    pipe.expect("t", "id", [(1,)])
+    assert "dismiss lake lost_history" in cli(pipe.daemon, "repair", "shop").stdout
+
+
+@pytest.mark.slow
 def test_a_source_with_a_manual_consumer_waits_for_an_action_that_leaves_no_setting(daemons, database):  # noqa: F811
     database.sql(TABLE)
     pipe = Pipeline(daemons(), database, MANUAL_FILES)
@@ -187,6 +209,11 @@ def test_a_former_primary_that_returns_replaces_no_row(daemons, servers, mode): 
     for server_setting in ("ALTER SYSTEM RESET synchronized_standby_slots", "SELECT pg_reload_conf()"):
         first.sql(server_setting)
     wait_for_report(pipe, "shop", "awaiting_resumption")
+    refused = cli(pipe.daemon, "repair", "shop", "--yes", "--max-deletes", "all")
+    assert refused.returncode == 4
+    assert "levada resync shop --all" in refused.stdout
+    pipe.expect("t", "id", [*ROWS, (301,), (302,)])
+
     assert cli(pipe.daemon, "resync", "shop", "--all", "--yes").returncode == 0
     pipe.expect("t", "id", ROWS)
 

@@ -1,9 +1,10 @@
 """Each common incident is one problem, whose recommended action ends it.
 
-`LEVADA_PICTURES=DIRECTORY` saves what the web UI shows of each."""
+`LEVADA_PICTURES=DIRECTORY` saves what the web UI shows of each. `LEVADA_TEST_TABLES=50` gives the pipeline that many tables."""
 import re
 import shlex
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -15,6 +16,7 @@ import postgres
 from change_files import eventually
 from incidents import Expected, Shop
 from test_changes import pg  # noqa: F401
+from test_changes_edges import cli
 from test_changes_recovery import QUICK_RESTARTS
 from test_data_health import expect_health, health
 from test_ui import View, browser  # noqa: F401
@@ -46,6 +48,26 @@ def follow(shop: Shop, steps: list[Any], value: str) -> None:
             shop.run(*shlex.split(step["command"].replace("VALUE", value))[1:])
 
 
+def repair_in_web_ui(view: View) -> None:
+    view.page.get_by_role("button", name="Repair pipeline…").click()
+    dialog = view.page.locator("dialog")
+    expect(dialog).to_contain_text("Every consumer of the topics receives these rows.")
+    view.check("repair-plan")
+
+    dialog.get_by_role("button", name="Repair").click()
+    expect(view.page.get_by_role("dialog", name="Repair of shop")).to_contain_text("Nothing needs a person.", timeout=120_000)
+    view.check("repair-account")
+
+
+def repair_twice_at_once(shop: Shop, command: str) -> None:
+    """Two cron jobs both succeed, and do the work only once."""
+    with ThreadPoolExecutor() as jobs:
+        accounts = list(jobs.map(lambda _: shop.run(*shlex.split(command)[1:], "--yes"), range(2)))
+
+    assert sum("Done: " in account for account in accounts) <= 1, accounts
+    assert not [one for one in problems(shop) if one["level"] == "cause"]
+
+
 @pytest.mark.parametrize("incident", [incidents.new_mask, *(pytest.param(one, marks=pytest.mark.slow) for one in FURTHER)])
 def test_an_incident_is_one_problem_that_its_action_ends(
     daemons: Any, pg: postgres.Server, browser: Any, incident: Callable[[Shop], Expected],  # noqa: F811
@@ -57,6 +79,12 @@ def test_an_incident_is_one_problem_that_its_action_ends(
         printed = shop.run("why")
         assert printed.count("What happened:") == 1
         assert expected.action in printed
+        assert re.findall("`(levada repair .*)`", printed) == ([expected.repair] if expected.repair else [])
+
+        # A script neither deletes rows unasked, nor does what only a person can.
+        refused = cli(shop.node, "repair", "shop", *([] if expected.needs_yes else ["--yes"]))
+        assert refused.returncode == (2 if expected.needs_yes else 4), refused
+        assert expected.needs_yes or expected.action in refused.stdout, refused
 
         view = View(browser, shop.node.rest_url)
         shop.callback(view.page.context.close)
@@ -66,10 +94,10 @@ def test_an_incident_is_one_problem_that_its_action_ends(
         view.check(f"incident-{incident.__name__}")
 
         expected.by_hand()
-        if expected.button:
-            section.get_by_role("button", name=f"{expected.button}…").click()
-            view.page.locator("dialog").get_by_role("button", name=expected.button).click()
-            expect(view.page.locator("dialog")).to_have_count(0, timeout=120_000)
+        if expected.has_button:
+            repair_in_web_ui(view)
+        elif expected.repair:
+            repair_twice_at_once(shop, expected.repair)
         else:
             follow(shop, problem["action"], expected.value)
 

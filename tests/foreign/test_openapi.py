@@ -247,11 +247,12 @@ def of_pipelines(worker, unique, scratch):
     assert worker.create(f"{name}-sink", connect.file_sink(scratch / "copy.txt", name)).status == 201
     assert worker.get("/v1/pipelines").status == 200
     assert worker.call("PATCH", at, {"add_tables": ["t"]}).status == 400
+    assert [worker.call("POST", f"{at}/repair", body).status for body in ({"dry_run": True}, {"dry_run": "maybe"})] == [200, 400]
     requests = (("GET", "", 200), ("GET", "/settings", 200), ("PUT", "/pause", 202), ("PUT", "/resume", 202), ("PATCH", "", 200),
-                ("GET", "/removal", 200), ("DELETE", "?discard_unread=true", 200))
+                ("POST", "/repair", 202), ("GET", "/repair", 200), ("GET", "/removal", 200), ("DELETE", "?discard_unread=true", 200))
     for exists in (True, False):
         for method, part, status in requests:
-            assert worker.call(method, at + part, {} if method == "PATCH" else None).status == (status if exists else 404), (method, part)
+            assert worker.call(method, at + part, {} if method in ("PATCH", "POST") else None).status == (status if exists else 404), (method, part)
 
 
 def of_the_log(worker, unique):

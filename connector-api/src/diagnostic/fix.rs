@@ -42,6 +42,15 @@ pub enum Fix {
         /// The connector.
         connector: String,
     },
+    /// A [repair](Self::Repair) of one table that deletes more rows than the default limit allows.
+    RepairWithLimit {
+        /// The sink connector.
+        sink: String,
+        /// The table.
+        table: String,
+        /// The most rows that its copy may lose.
+        max_deletes: u64,
+    },
 }
 
 /// The tables of a [`Fix::Resync`].
@@ -98,6 +107,13 @@ impl Fix {
                 options.push("--repair".to_owned());
                 "verify"
             }
+            Self::RepairWithLimit { sink, table, max_deletes } => {
+                operands.push(sink.as_str());
+                options.extend(option("--table", table));
+                options.push("--repair".to_owned());
+                options.extend(option("--max-deletes", &limit(*max_deletes)));
+                "verify"
+            }
             Self::Configure { connector, set, remove } => {
                 operands.push(connector.as_str());
                 options.extend(remove.iter().flat_map(|key| option("--remove", key)));
@@ -119,6 +135,7 @@ impl Fix {
             Self::Resync { source, tables: ResyncTables::One(table), .. } => source.iter_mut().chain([table]).collect(),
             Self::Resync { source, .. } => source.iter_mut().collect(),
             Self::Repair { sink, table } => table.iter_mut().chain([sink]).collect(),
+            Self::RepairWithLimit { sink, table, .. } => vec![table, sink],
             Self::Restart { connector } => vec![connector],
             Self::Configure { connector, set, remove } => {
                 let settings = set.iter_mut().flat_map(|(key, value)| [key, value]);

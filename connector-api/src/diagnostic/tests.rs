@@ -90,6 +90,7 @@ fn a_remedy_of_an_earlier_release_gets_its_fix() {
         ("levada verify s --repair", Fix::repair("s", None)),
         ("levada verify s --table -t --repair", Fix::repair("s", Some("-t"))),
         ("levada connectors config c --remove old --set k=a=b", configure),
+        ("levada verify s --table t --repair --max-deletes 5", Fix::RepairWithLimit { sink: "s".into(), table: "t".into(), max_deletes: 5 }),
         ("levada connectors restart c", Fix::Restart { connector: "c".into() }),
     ] {
         assert_eq!(decoded(command, None), Some(expected), "{command}");

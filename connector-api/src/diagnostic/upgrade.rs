@@ -70,6 +70,9 @@ fn repair(sink: &str, options: &[CommandOption<'_>]) -> Option<Fix> {
         [("--table", table), ("--repair", None)] | [("--repair", None), ("--table", table)] => {
             Some(Fix::repair(sink, table))
         }
+        [("--table", Some(table)), ("--repair", None), ("--max-deletes", Some(rows))] => {
+            Some(Fix::RepairWithLimit { sink: sink.to_owned(), table: table.to_owned(), max_deletes: rows.parse().ok()? })
+        }
         _ => None,
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{
     CliError, complete,
+    diagnosis::Diagnosis,
     output::{self, Format, Output, clean},
     problems,
     remote::{Access, Rest, block_on, decode},
@@ -12,10 +13,11 @@ use levada_env::{
     Instant,
     time::{self, Duration},
 };
-use levada_rest::v1::{Level, PipelineRepair, RepairPlan, RepairRequest, RepairResult};
+use levada_rest::v1::{Explanation, Level, Operation, PipelineRepair, RepairPlan, RepairRequest, RepairResult};
 use levada_verify::State;
 use reqwest::Method;
 use serde_json::json;
+use std::collections::BTreeSet;
 
 const POLL: Duration = Duration::from_millis(300);
 /// The failures of one operation that the text lists.
@@ -85,11 +87,28 @@ pub(super) fn run(arguments: &RepairArgs) -> Result<(), CliError> {
     outcome(&ended)
 }
 
-/// The lines with which `levada why` points to this command. A user who may not repair, or an older node, gets none.
-pub(super) async fn advice(rest: &Rest, pipeline: &str) -> Vec<String> {
+/// The text with which `levada why` points to this command. A user who may not repair, or an older node, gets none.
+pub(super) async fn advice(rest: &Rest, connectors: &[Diagnosis], problems: &[Explanation]) -> String {
+    let mut pipelines = BTreeSet::new();
+    for problem in problems.iter().filter(|problem| may_be_repaired(problem)) {
+        for Diagnosis { found, .. } in connectors.iter().filter(|one| one.has(problem)) {
+            let sources = &found.circumstances.sources;
+            pipelines.extend(if sources.is_empty() { std::slice::from_ref(&found.name) } else { sources.as_slice() });
+        }
+    }
+
     let request = RepairRequest { dry_run: true, ..RepairRequest::default() };
-    let plan = post(rest, pipeline, &request).await.unwrap_or_default().plan;
-    plan.advice.iter().map(ToString::to_string).collect()
+    let mut steps = Vec::new();
+    for pipeline in pipelines {
+        steps.extend(post(rest, pipeline, &request).await.unwrap_or_default().plan.advice);
+    }
+    steps.iter().flat_map(|step| ["\n".to_owned(), clean(&step.to_string()) + "\n"]).collect()
+}
+
+/// Whether a problem recommends an operation that a repair may run. Only the plan knows whether it does.
+fn may_be_repaired(problem: &Explanation) -> bool {
+    let mut operations = problem.action.iter().filter_map(|step| step.operation.as_ref());
+    problem.level == Level::Cause && operations.any(|one| matches!(one, Operation::Fix(_) | Operation::Restart(_)))
 }
 
 /// Starts a repair, and waits for its end. An interrupt leaves it running.
@@ -134,10 +153,8 @@ fn print(repair: &PipelineRepair, format: Format) -> Result<(), CliError> {
     let lines = repair.results.iter().flat_map(result_lines).chain(plan_lines(&repair.plan));
     let text = lines.map(|line| clean(&line) + "\n").collect();
 
-    let mut names: Vec<_> = repair.plan.manual.iter().flat_map(|one| one.problem.connectors.clone()).collect();
-    names.sort();
-    names.dedup();
-    Output { data: json!(repair), names, text }.print(format)
+    let names: BTreeSet<_> = repair.plan.manual.iter().flat_map(|one| one.problem.connectors.clone()).collect();
+    Output { data: json!(repair), names: names.into_iter().collect(), text }.print(format)
 }
 
 fn result_lines(RepairResult { operation, failures }: &RepairResult) -> Vec<String> {

@@ -7,6 +7,7 @@ use super::{
     leftovers,
     output::{Format, Output, Tone, clean, painted, print, say},
     problems,
+    repair,
     remote::{Access, Rest, block_on, connectors_of, decode, pipeline_of_source},
 };
 use clap::Args;
@@ -165,7 +166,10 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
         (true, _) if count == 0 && !deleted.is_empty() => {}
         (true, true) => text.push(format!("None of the {count} connectors reports a problem.\n")),
         (true, false) => text.push(format!("Nothing is wrong with the {count} connectors.\n")),
-        (false, _) => text.push(connectors_text(&all, &[], &problems, arguments.all)),
+        (false, _) => {
+            let advice = repair::advice(rest, &all, &problems).await;
+            text.push(connectors_text(&all, &[], &problems, arguments.all) + &advice);
+        }
     }
 
     let data = all.iter().map(|one| one.data(&problems)).collect();
@@ -206,7 +210,8 @@ async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Output
         [only] => only.data(&problems),
         both => both.iter().map(|one| one.data(&problems)).collect(),
     };
-    Ok(Output { data, names, text: connectors_text(&shown, &applications, &problems, shows_all) })
+    let text = connectors_text(&shown, &applications, &problems, shows_all) + &repair::advice(rest, &shown, &problems).await;
+    Ok(Output { data, names, text })
 }
 
 /// The connectors with these names, as far as they can be read.

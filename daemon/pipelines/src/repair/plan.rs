@@ -160,6 +160,9 @@ impl Planner<'_> {
                 Some(Operation::Fix(Fix::Repair { sink, table })) if is_ended_by_rows => {
                     self.repair_by_key(sink, table.as_deref(), None).map(|item| vec![Ok(item)])
                 }
+                Some(Operation::Fix(Fix::RepairWithLimit { sink, table, max_deletes })) if is_ended_by_rows => {
+                    self.repair_by_key(sink, Some(table), Some(*max_deletes)).map(|item| vec![Ok(item)])
+                }
                 _ => return Vec::new(),
             };
             choices.extend(of_step.unwrap_or_else(|obstacle| vec![Err(obstacle)]));
@@ -232,14 +235,13 @@ impl Planner<'_> {
     }
 
     fn repair_by_key(&self, sink: &str, table: Option<&str>, limit: Option<u64>) -> Choice {
+        // A name that the source does not know is the target's, and may stand for any table.
         let captured = &self.tables()?.captured;
-        let compared: Vec<_> = captured.iter().filter(|own| table.is_none_or(|name| is_named(own, name))).collect();
-        if compared.is_empty() {
-            return Err(Obstacle::OtherPipeline(table.unwrap_or(sink).to_owned()));
-        }
+        let known = table.filter(|name| captured.iter().any(|own| is_named(own, name)));
+        let compared = captured.iter().filter(|own| known.is_none_or(|name| is_named(own, name)));
 
         // A repair by key keeps the rows of an archive.
-        let mut hazards = compared.iter().filter_map(|own| own.hazard);
+        let mut hazards = compared.filter_map(|own| own.hazard);
         if let Some(hazard) = hazards.find(|hazard| *hazard != Hazard::Archive) {
             return Err(Obstacle::Hazard(hazard));
         }

@@ -18,7 +18,7 @@ pub(super) enum Obstacle {
     Limit(u64),
     #[error("Connector {0} has to run first.")]
     Halted(String),
-    #[error("{0} is not part of this pipeline.")]
+    #[error("Connector {0} is not part of this pipeline.")]
     OtherPipeline(String),
     #[error("{0}.")]
     Unavailable(String),

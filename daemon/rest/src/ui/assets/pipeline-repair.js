@@ -6,7 +6,7 @@ const POLL_MS = 1000;
 
 /** Whether a problem recommends an operation that a repair may run. Only the plan knows whether it does. */
 export const mayBeRepaired = ({ explanations = [] }) => explanations.some(({ level, action }) =>
-  level === "cause" && action.some(({ operation }) => operation?.restart || operation?.fix?.resync || operation?.fix?.repair));
+  level === "cause" && action.some(({ operation }) => operation?.restart || (operation?.fix && !operation.fix.configure)));
 
 const list = lines => h("ul", {}, lines.map(line => h("li", {}, withCode(line))));
 

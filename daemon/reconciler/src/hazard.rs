@@ -1,0 +1,47 @@
+//! What a resynchronization would do that only a person may accept (invariant 15). `levada repair` does none of it.
+
+use crate::{assessment::TableFacts, pipeline::Pipeline};
+use levada_table_sync::{StreamGap, change::{Change, ChangeSubject}};
+use serde::{Deserialize, Serialize};
+
+/// Why a table's resynchronization needs a person's decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum Hazard {
+    /// It would accept the source's server.
+    #[error("the server may be an older, a diverged or another one, so the targets may have the only good rows")]
+    OtherServer,
+    /// It would release a held table.
+    #[error("the table is held, so its copies may have the only good rows")]
+    Held,
+    /// Its truncation would end an archive.
+    #[error("queries would no longer return the archived rows of dropped partitions")]
+    Archive,
+}
+
+impl Hazard {
+    /// The hazard of one table, if it has any.
+    pub(crate) fn of(pipeline: &Pipeline, facts: &TableFacts) -> Option<Self> {
+        // A source that has resumed on another server leaves the repair of its other tables to a user.
+        let is_unconfirmed = |change: &Change| change.log_repair.is_none() && !change.is_suspicion();
+        let has_unconfirmed_change = facts.logs.iter().any(|log| facts.missing_from(log).any(is_unconfirmed));
+
+        if pipeline.source.gap == Some(StreamGap::Diverged) || has_unconfirmed_change {
+            Some(Self::OtherServer)
+        } else if facts.record.holds(&facts.own).next().is_some() {
+            Some(Self::Held)
+        } else if facts.record.has_archive && pipeline.source.connector.rows.truncates_before_snapshot {
+            Some(Self::Archive)
+        } else {
+            None
+        }
+    }
+}
+
+/// Whether the limit on deletes protects a table's change logs, so that their truncation would circumvent it.
+pub(crate) fn limits_logs(pipeline: &Pipeline, facts: &TableFacts) -> bool {
+    let has_gap = pipeline.source.gap.is_some() || facts.unsent().any(|change| change.subject == ChangeSubject::Gap);
+    let has_exceeded = facts.logs.iter().any(|log| facts.needs_rows(log) && log.review.max_deletes.is_some());
+
+    has_gap || (has_exceeded && !facts.has_lost_rows())
+}
