@@ -3294,6 +3294,13 @@ components:
                 properties:
                   sink: {type: string}
                   table: {type: [string, "null"]}
+              repair_with_limit:
+                type: object
+                required: [sink, table, max_deletes]
+                properties:
+                  sink: {type: string}
+                  table: {type: string}
+                  max_deletes: {type: integer}
               restart: {type: object, required: [connector], properties: {connector: {type: string}}}
               configure:
                 type: object
