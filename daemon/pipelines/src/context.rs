@@ -29,7 +29,12 @@ pub struct PipelineState {
 impl PipelineState {
     /// The state of a worker that has just started.
     pub fn new(built_in: Databases) -> Self {
-        Self { built_in, changing: Mutex::default(), deleted_sources: parking_lot::Mutex::default(), repairs: Runs::default() }
+        Self {
+            built_in,
+            changing: Mutex::default(),
+            deleted_sources: parking_lot::Mutex::default(),
+            repairs: Runs::default(),
+        }
     }
 
     /// The built-in databases, and those of the libraries that are installed now.

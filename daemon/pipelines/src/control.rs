@@ -7,7 +7,10 @@ use crate::{
     v1::Problem,
 };
 use levada_connector_api::{Config, Progress, TaskState};
-use levada_monitor::{health::{CauseKind, Circumstances}, repair::Resync};
+use levada_monitor::{
+    health::{CauseKind, Circumstances, HealthState},
+    repair::Resync,
+};
 use levada_reconciler::{ChangedTable, CopyFreshness, ResyncRequest};
 use levada_verify::{Report, Request};
 use serde::Deserialize;
@@ -54,7 +57,7 @@ pub enum Command<'a> {
 pub struct Health {
     pub(crate) name: String,
     #[serde(rename = "health")]
-    pub(crate) state: String,
+    pub(crate) state: HealthState,
     pub(crate) causes: Vec<String>,
     pub(crate) cause_kinds: Vec<CauseKind>,
     pub(crate) circumstances: Circumstances,

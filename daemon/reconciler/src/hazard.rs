@@ -1,7 +1,10 @@
 //! What a resynchronization would do that only a person may accept (invariant 15). `levada repair` does none of it.
 
 use crate::{assessment::TableFacts, pipeline::Pipeline};
-use levada_table_sync::{StreamGap, change::{Change, ChangeSubject}};
+use levada_table_sync::{
+    StreamGap,
+    change::{Change, ChangeSubject},
+};
 use serde::{Deserialize, Serialize};
 
 /// Why a table's resynchronization needs a person's decision.

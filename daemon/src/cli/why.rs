@@ -7,8 +7,8 @@ use super::{
     leftovers,
     output::{Format, Output, Tone, clean, painted, print, say},
     problems,
-    repair,
     remote::{Access, Rest, block_on, connectors_of, decode, pipeline_of_source},
+    repair,
 };
 use clap::Args;
 use clap_complete::ArgValueCandidates;
@@ -210,7 +210,8 @@ async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Output
         [only] => only.data(&problems),
         both => both.iter().map(|one| one.data(&problems)).collect(),
     };
-    let text = connectors_text(&shown, &applications, &problems, shows_all) + &repair::advice(rest, &shown, &problems).await;
+    let text =
+        connectors_text(&shown, &applications, &problems, shows_all) + &repair::advice(rest, &shown, &problems).await;
     Ok(Output { data, names, text })
 }
 

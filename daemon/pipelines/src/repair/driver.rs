@@ -56,7 +56,9 @@ pub fn get(cx: &Context, name: &str, id: Option<&str>) -> Result<PipelineRepair>
     let members = Members::find(cx, name)?;
 
     cx.state.repairs.report(&members.source_name(), id).ok_or_else(|| {
-        PipelineError::not_found(format!("Pipeline {name} has no such repair; its worker may have restarted or changed"))
+        PipelineError::not_found(format!(
+            "Pipeline {name} has no such repair; its worker may have restarted or changed"
+        ))
     })
 }
 
@@ -117,7 +119,9 @@ impl Driver {
             let failures = match operations::run(&self.cx, &members, &batch, max_deletes).await {
                 Outcome::Ended(failures) => failures,
                 Outcome::Postponed(reason) => return Ok(Some(reason)),
-                Outcome::Cancelled => return Err(PipelineError::conflict(format!("A user has cancelled: {operation}"))),
+                Outcome::Cancelled => {
+                    return Err(PipelineError::conflict(format!("A user has cancelled: {operation}")));
+                }
             };
 
             if failures.is_empty() {

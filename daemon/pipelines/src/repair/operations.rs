@@ -35,7 +35,11 @@ impl Outcome {
     }
 
     fn rejected(error: &PipelineError) -> Self {
-        if error.kind() == ErrorKind::Conflict { Self::Postponed(error.message().to_owned()) } else { Self::failed(error) }
+        if error.kind() == ErrorKind::Conflict {
+            Self::Postponed(error.message().to_owned())
+        } else {
+            Self::failed(error)
+        }
     }
 }
 
@@ -107,7 +111,8 @@ async fn resync(cx: &Context, source: &str, request: &ResyncRequest) -> Outcome 
 
     let mut failures = Vec::new();
     for table in run.tables.iter().filter(|table| !table.is_done) {
-        let of_sinks = table.sinks.iter().filter_map(|own| Some(format!("in sink {}, {}", own.sink, own.reason.as_ref()?)));
+        let of_sinks =
+            table.sinks.iter().filter_map(|own| Some(format!("in sink {}, {}", own.sink, own.reason.as_ref()?)));
         let reasons: Vec<_> = table.reason.iter().cloned().chain(of_sinks).collect();
         failures.push(format!("{}: {}", table.table, reasons.join("; ")));
     }

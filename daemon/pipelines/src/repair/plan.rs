@@ -78,7 +78,7 @@ pub(super) fn plan(facts: &Facts, max_deletes: Option<u64>, tried: &[RepairItem]
     plan.lines = wording::lines(&plan.items, max_deletes);
     plan.advice = wording::advice(&facts.pipeline, !plan.items.is_empty(), max_deletes, needed_limit);
     for Health { name, state, .. } in &facts.healths {
-        plan.connectors.push(RepairedConnector { name: name.clone(), health: state.clone() });
+        plan.connectors.push(RepairedConnector { name: name.clone(), health: state.name().to_owned() });
     }
     plan
 }
@@ -174,7 +174,8 @@ impl Planner<'_> {
     fn restart(&self, sink: &str, problem: &Explanation) -> Vec<Choice> {
         let own = problem.reports.iter().filter(|report| report.connector == sink);
         let stops = own.filter_map(|report| self.diagnostic(report));
-        let topics = stops.filter(|stop| stop.kind == DiagnosticKind::TABLE_STOPPED).filter_map(|stop| stop.topic.clone());
+        let topics =
+            stops.filter(|stop| stop.kind == DiagnosticKind::TABLE_STOPPED).filter_map(|stop| stop.topic.clone());
 
         let item = |topic| RepairItem {
             action: RepairAction::Restart,

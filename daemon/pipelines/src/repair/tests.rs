@@ -99,7 +99,8 @@ fn no_limit_accepts_a_hazard() {
 
 #[test]
 fn a_fix_that_follows_a_persons_step_is_only_printed() {
-    let after_sql = [Remedy::sql("Run", "DELETE FROM t0"), resync_remedy("Then run", Some("shop"), "t0", None).into_next_step()];
+    let after_sql =
+        [Remedy::sql("Run", "DELETE FROM t0"), resync_remedy("Then run", Some("shop"), "t0", None).into_next_step()];
     let reports = [
         resync("table_held", "t0", None),
         resync("table_not_captured", "t0", None),
@@ -144,7 +145,9 @@ fn only_the_callers_limit_allows_more_deletes() {
 
 #[test]
 fn a_table_is_emptied_only_where_no_limit_binds() {
-    for (needs_no_limit, limit, runs) in [(false, None, true), (false, Some(5), false), (true, None, false), (true, ALL, true)] {
+    for (needs_no_limit, limit, runs) in
+        [(false, None, true), (false, Some(5), false), (true, None, false), (true, ALL, true)]
+    {
         let mut facts = facts(&[resync("table_changed", "t0", None)]);
         first_table(&mut facts).emptied_sinks = vec!["copy".to_owned()];
         first_table(&mut facts).needs_no_limit = needs_no_limit;

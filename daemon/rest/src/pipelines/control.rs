@@ -105,7 +105,13 @@ impl RoutedControl {
         self.call(Method::GET, connector, resource, None)
     }
 
-    fn call<T: DeserializeOwned + 'static>(&self, method: Method, connector: &str, resource: &str, body: Option<Value>) -> Pending<'_, T> {
+    fn call<T: DeserializeOwned + 'static>(
+        &self,
+        method: Method,
+        connector: &str,
+        resource: &str,
+        body: Option<Value>,
+    ) -> Pending<'_, T> {
         let call = Call { body, ..Call::new(method, format!("/v1/connectors/{}/{resource}", encoded(connector))) };
         Box::pin(async move { serde_json::from_value(self.send(&call).await?).map_err(failed) })
     }

@@ -6,7 +6,10 @@ use crate::{
     entity_tag::{IfMatch, Tagged, tagged},
     error::RestError,
     extract::{JsonBody, Params, Query},
-    v1::{Pipeline, PipelineEdit, PipelineEditPlan, PipelineRemoval, PipelineRepair, PipelineSettings, PipelineStateChange, RepairRequest},
+    v1::{
+        Pipeline, PipelineEdit, PipelineEditPlan, PipelineRemoval, PipelineRepair, PipelineSettings,
+        PipelineStateChange, RepairRequest,
+    },
 };
 use axum::{
     Json,
