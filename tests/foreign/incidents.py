@@ -15,25 +15,26 @@ from test_changes_edges import cli
 from test_changes_verify import warehouse
 
 QUOTA_EXCEEDED = b"<Error><Code>QuotaExceeded</Code><Message>The bucket is full.</Message></Error>"
-# Only `orders` reaches the database sink. The migrations change the other tables too.
-TABLES = ["orders", *(f"orders_{number}" for number in range(1, int(os.environ.get("LEVADA_TEST_TABLES", "1"))))]
+TABLE_COUNT = int(os.environ.get("LEVADA_TEST_TABLES", "1"))
 
 
 class Shop(contextlib.ExitStack):
-    """The source `shop` of the `TABLES`, the file sink `lake`, and the database sink `warehouse`."""
+    """The source `shop` of `orders` and tables like it, the file sink `lake`, and the database sink `warehouse`."""
 
     def __init__(self, node: levada.Daemon, pg: postgres.Server) -> None:
         super().__init__()
         self.node = node
         self.pg = pg
 
-    def start(self, lake: dict[str, str] | None = None, *, has_warehouse: bool = True) -> None:
+    def start(self, lake: dict[str, str] | None = None, *, has_warehouse: bool = True, min_tables: int = 1) -> None:
         rules = "host all app 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n"
         pathlib.Path(self.pg.data, "pg_hba.conf").write_text(rules)
         self.pg.sql("""CREATE ROLE app LOGIN SUPERUSER PASSWORD 'first-secret'; SELECT pg_reload_conf();
                        CREATE TABLE orders (id int PRIMARY KEY, item text, amount int, country text);
                        INSERT INTO orders VALUES (1, 'tea', 2, 'PT'), (2, 'cup', 9, 'DE'), (3, 'pot', 40, 'FR')""")
-        for table in TABLES[1:]:
+
+        self.tables = ["orders", *(f"orders_{number}" for number in range(1, max(TABLE_COUNT, min_tables)))]
+        for table in self.tables[1:]:
             self.pg.sql(f"CREATE TABLE {table} (LIKE orders INCLUDING ALL); INSERT INTO {table} TABLE orders")
 
         keys = {"database.user": "app", "database.password": "first-secret", "retriable.restart.connector.wait.ms": "500"}
@@ -42,7 +43,8 @@ class Shop(contextlib.ExitStack):
 
         if has_warehouse:
             self.pg.sql("CREATE DATABASE warehouse")
-            keys = {"topics": "shop.public.orders", "field.include.list": "id,item,amount", "collection.name.format": "orders"}
+            topics = ",".join(f"shop.public.{table}" for table in self.tables)
+            keys = {"topics": topics, "field.include.list": "id,item,amount", "collection.name.format": "${source.table}"}
             assert self.worker.create("warehouse", warehouse(self.pg, "warehouse") | keys).status == 201
             self.sinks.append("warehouse")
         self.expect_equal_data()
@@ -83,14 +85,14 @@ class Expected:
 
 def new_mask(shop: Shop) -> Expected:
     shop.start()
-    shop.run("connectors", "config", "shop", "--set", "column.mask.with.3.chars=" + ",".join(f"public.{table}.item" for table in TABLES))
+    shop.run("connectors", "config", "shop", "--set", "column.mask.with.3.chars=" + ",".join(f"public.{table}.item" for table in shop.tables))
     return Expected("shop lake warehouse", "mask of column item", "--repair", repair="levada repair shop", needs_yes=True, has_button=True)
 
 
 def added_default(shop: Shop) -> Expected:
     shop.start()
-    shop.pg.sql("".join(f"ALTER TABLE {table} ADD is_paid bool DEFAULT true;" for table in TABLES))
-    return Expected("shop lake", "is_paid", "levada verify lake --table public.orders --repair", repair="levada repair shop", needs_yes=True)
+    shop.pg.sql("".join(f"ALTER TABLE {table} ADD is_paid bool DEFAULT true;" for table in shop.tables))
+    return Expected("shop lake", "is_paid", "--repair", repair="levada repair shop", needs_yes=True)
 
 
 def lost_slot(shop: Shop) -> Expected:
@@ -141,7 +143,8 @@ def database_down(shop: Shop) -> Expected:
 
 
 def rejected_row(shop: Shop) -> Expected:
-    shop.start()
+    # The sink keeps running, because its other table does.
+    shop.start(min_tables=2)
     shop.pg.sql("ALTER TABLE orders ADD CONSTRAINT small CHECK (amount < 200)", "warehouse")
     shop.order()
     return Expected("warehouse", "small", "levada connectors restart warehouse",
@@ -150,7 +153,7 @@ def rejected_row(shop: Shop) -> Expected:
 
 def edited_copy(shop: Shop) -> Expected:
     shop.start()
-    shop.pg.sql("UPDATE orders SET amount = 0 WHERE id = 1", "warehouse")
+    shop.pg.sql("".join(f"UPDATE {table} SET amount = 0 WHERE id = 1;" for table in shop.tables), "warehouse")
     cli(shop.node, "verify", "warehouse")
     return Expected("warehouse", "differs", "levada verify warehouse --repair", repair="levada repair shop", needs_yes=True)
 
