@@ -75,9 +75,9 @@ def test_a_repair_exceeds_the_limit_only_with_its_option(daemons, pg):  # noqa: 
     pipe.resume()
     wait_for_report(pipe, "lake", "needs_resync")
 
-    refused = cli(pipe.daemon, "repair", "shop", "--yes")
-    assert refused.returncode == 4, refused
-    assert "levada repair shop --max-deletes 299" in refused.stdout
+    rejected = cli(pipe.daemon, "repair", "shop", "--yes")
+    assert rejected.returncode == 4, rejected
+    assert "levada repair shop --max-deletes 299" in rejected.stdout
     pipe.expect("t", "id", ROWS)
 
     # The lost history stays reported.
@@ -209,9 +209,9 @@ def test_a_former_primary_that_returns_replaces_no_row(daemons, servers, mode): 
     for server_setting in ("ALTER SYSTEM RESET synchronized_standby_slots", "SELECT pg_reload_conf()"):
         first.sql(server_setting)
     wait_for_report(pipe, "shop", "awaiting_resumption")
-    refused = cli(pipe.daemon, "repair", "shop", "--yes", "--max-deletes", "all")
-    assert refused.returncode == 4
-    assert "levada resync shop --all" in refused.stdout
+    rejected = cli(pipe.daemon, "repair", "shop", "--yes", "--max-deletes", "all")
+    assert rejected.returncode == 4, rejected
+    assert "levada resync shop --all" in rejected.stdout
     pipe.expect("t", "id", [*ROWS, (301,), (302,)])
 
     assert cli(pipe.daemon, "resync", "shop", "--all", "--yes").returncode == 0

@@ -82,9 +82,9 @@ def test_an_incident_is_one_problem_that_its_action_ends(
         assert re.findall("`(levada repair .*)`", printed) == ([expected.repair] if expected.repair else [])
 
         # A script neither deletes rows unasked, nor does what only a person can.
-        refused = cli(shop.node, "repair", "shop", *([] if expected.needs_yes else ["--yes"]))
-        assert refused.returncode == (2 if expected.needs_yes else 4), refused
-        assert expected.needs_yes or expected.action in refused.stdout, refused
+        rejected = cli(shop.node, "repair", "shop", *([] if expected.needs_yes else ["--yes"]))
+        assert rejected.returncode == (2 if expected.needs_yes else 4), rejected
+        assert expected.needs_yes or expected.action in rejected.stdout, rejected
 
         view = View(browser, shop.node.rest_url)
         shop.callback(view.page.context.close)

@@ -20,6 +20,8 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 const POLL: Duration = Duration::from_millis(300);
+/// How long `levada why` waits for a plan, which another worker may have to make.
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The failures of one operation that the text lists.
 const MAX_FAILURES: usize = 10;
 
@@ -100,7 +102,9 @@ pub(super) async fn advice(rest: &Rest, connectors: &[Diagnosis], problems: &[Ex
     let request = RepairRequest { dry_run: true, ..RepairRequest::default() };
     let mut steps = Vec::new();
     for pipeline in pipelines {
-        steps.extend(post(rest, pipeline, &request).await.unwrap_or_default().plan.advice);
+        if let Ok(Ok(planned)) = time::timeout(ADVICE_TIMEOUT, post(rest, pipeline, &request)).await {
+            steps.extend(planned.plan.advice);
+        }
     }
     steps.iter().flat_map(|step| ["\n".to_owned(), clean(&step.to_string()) + "\n"]).collect()
 }

@@ -12,7 +12,10 @@ use crate::{
 use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Impact, Remedy, ResyncTables};
 use levada_monitor::{facts::RunState, health::CauseKind};
 use levada_reconciler::{Hazard, ResyncSink, ResyncTable};
-use levada_table_sync::resync_remedy;
+use levada_table_sync::{
+    kinds::{NEEDS_RESYNC, TABLE_INCOMPLETE},
+    resync_remedy,
+};
 
 const ALL: Option<u64> = Some(u64::MAX);
 
@@ -62,7 +65,7 @@ fn first_table(facts: &mut Facts) -> &mut ResyncTable {
 }
 
 /// The reasons of the only problem, for which the plan must have no item.
-fn refusal(plan: &RepairPlan) -> String {
+fn rejection(plan: &RepairPlan) -> String {
     assert_eq!(plan.items, []);
     assert_eq!(plan.manual.len(), 1);
     plan.manual[0].reasons.join(" ")
@@ -88,9 +91,9 @@ fn no_limit_accepts_a_hazard() {
         assert_eq!(tables_of(&plan(&facts, ALL, &[]).items), ["t0"]);
 
         first_table(&mut facts).hazard = Some(hazard);
-        let refused = plan(&facts, ALL, &[]);
-        assert!(refusal(&refused).starts_with("Only a person"));
-        assert_eq!(refused.advice, []);
+        let rejected = plan(&facts, ALL, &[]);
+        assert!(rejection(&rejected).starts_with("Only a person"));
+        assert_eq!(rejected.advice, []);
 
         facts.healths = self::facts(&[repair_by_key(None)]).healths;
         assert_eq!(plan(&facts, ALL, &[]).items.is_empty(), hazard != Hazard::Archive);
@@ -114,7 +117,7 @@ fn a_fix_that_follows_a_persons_step_is_only_printed() {
     ];
 
     for report in reports {
-        assert_eq!(refusal(&plan(&facts(&[report]), ALL, &[])), "");
+        assert_eq!(rejection(&plan(&facts(&[report]), ALL, &[])), "");
     }
 }
 
@@ -123,7 +126,7 @@ fn a_finding_starts_nothing() {
     let mut facts = facts(&[repair_by_key(None)]);
     facts.healths[0].causes.clear();
 
-    assert_eq!(refusal(&plan(&facts, ALL, &[])), "");
+    assert_eq!(rejection(&plan(&facts, ALL, &[])), "");
 }
 
 #[test]
@@ -136,7 +139,7 @@ fn only_the_callers_limit_allows_more_deletes() {
 
         for limit in [None, Some(29)] {
             let plan = plan(&facts, limit, &[]);
-            assert_eq!(refusal(&plan), "It needs --max-deletes 30.");
+            assert_eq!(rejection(&plan), "It needs --max-deletes 30.");
             assert_eq!(plan.advice[0].command.as_deref(), Some("levada repair shop --max-deletes 30"));
         }
         assert_eq!(plan(&facts, Some(30), &[]).items.len(), 1);
@@ -156,19 +159,21 @@ fn a_table_is_emptied_only_where_no_limit_binds() {
         if runs {
             assert_eq!(plan.items[0].effects[0].kind, RepairEffectKind::Empties);
         } else {
-            assert_eq!(refusal(&plan), "It needs --max-deletes all.");
+            assert_eq!(rejection(&plan), "It needs --max-deletes all.");
         }
     }
 }
 
 #[test]
 fn nothing_runs_or_is_awaited_while_a_connector_is_paused() {
-    for report in [resync("table_changed", "t0", None), repair_by_key(None), report("table_incomplete", "t0", &[])] {
+    let incomplete = Diagnostic::degraded("t0 is incomplete").with_kind(TABLE_INCOMPLETE);
+
+    for report in [resync("table_changed", "t0", None), repair_by_key(None), incomplete] {
         let mut facts = facts(&[report]);
         assert!(plan(&facts, None, &[]).manual.is_empty());
 
         facts.run_states.insert("shop".to_owned(), RunState::Paused);
-        refusal(&plan(&facts, None, &[]));
+        rejection(&plan(&facts, None, &[]));
     }
 }
 
@@ -179,7 +184,7 @@ fn a_source_that_resumes_by_itself_is_awaited() {
     first_table(&mut facts).reloaded_sinks = vec!["lake".to_owned()];
     assert_eq!(plan(&facts, ALL, &[]).awaited.len(), 1);
 
-    let objection = Diagnostic::note("it is manual").with_kind(levada_table_sync::kinds::NEEDS_RESYNC);
+    let objection = Diagnostic::note("it is manual").with_kind(NEEDS_RESYNC);
     facts.healths[0].problems.push(Problem::from(&objection));
     facts.run_states.insert("shop".to_owned(), RunState::Stalled);
     assert_eq!(plan(&facts, ALL, &[]).items.len(), 200);
