@@ -26,14 +26,14 @@ class Shop(contextlib.ExitStack):
         self.node = node
         self.pg = pg
 
-    def start(self, lake: dict[str, str] | None = None, *, has_warehouse: bool = True, min_tables: int = 1) -> None:
+    def start(self, lake: dict[str, str] | None = None, *, has_warehouse: bool = True) -> None:
         rules = "host all app 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n"
         pathlib.Path(self.pg.data, "pg_hba.conf").write_text(rules)
         self.pg.sql("""CREATE ROLE app LOGIN SUPERUSER PASSWORD 'first-secret'; SELECT pg_reload_conf();
                        CREATE TABLE orders (id int PRIMARY KEY, item text, amount int, country text);
                        INSERT INTO orders VALUES (1, 'tea', 2, 'PT'), (2, 'cup', 9, 'DE'), (3, 'pot', 40, 'FR')""")
 
-        self.tables = ["orders", *(f"orders_{number}" for number in range(1, max(TABLE_COUNT, min_tables)))]
+        self.tables = ["orders", *(f"orders_{number}" for number in range(1, TABLE_COUNT))]
         for table in self.tables[1:]:
             self.pg.sql(f"CREATE TABLE {table} (LIKE orders INCLUDING ALL); INSERT INTO {table} TABLE orders")
 
@@ -126,7 +126,10 @@ def full_bucket(shop: Shop) -> Expected:
 
     rejected_methods.update(["PUT", "POST"])
     shop.order()
-    return Expected("lake", "The bucket is full", "by itself", rejected_methods.clear)
+
+    # Beside other tables, only that one stops, and a repair retries it.
+    repair = "levada repair shop" if TABLE_COUNT > 1 else ""
+    return Expected("lake", "The bucket is full", "by itself", rejected_methods.clear, repair=repair)
 
 
 def dropped_key(shop: Shop) -> Expected:
@@ -143,12 +146,11 @@ def database_down(shop: Shop) -> Expected:
 
 
 def rejected_row(shop: Shop) -> Expected:
-    # The sink keeps running, because its other table does.
-    shop.start(min_tables=2)
+    shop.start()
     shop.pg.sql("ALTER TABLE orders ADD CONSTRAINT small CHECK (amount < 200)", "warehouse")
     shop.order()
     return Expected("warehouse", "small", "levada connectors restart warehouse",
-                    lambda: shop.pg.sql("ALTER TABLE orders DROP CONSTRAINT small", "warehouse"), repair="levada repair shop")
+                    lambda: shop.pg.sql("ALTER TABLE orders DROP CONSTRAINT small", "warehouse"))
 
 
 def edited_copy(shop: Shop) -> Expected:

@@ -83,8 +83,11 @@ def test_an_incident_is_one_problem_that_its_action_ends(
 
         # A script neither deletes rows unasked, nor does what only a person can.
         rejected = cli(shop.node, "repair", "shop", *([] if expected.needs_yes else ["--yes"]))
-        assert rejected.returncode == (2 if expected.needs_yes else 4), rejected
-        assert expected.needs_yes or expected.action in rejected.stdout, rejected
+        if expected.needs_yes:
+            assert rejected.returncode == 2, rejected
+        else:
+            assert rejected.returncode == (4 if problem["level"] == "cause" else 0), rejected
+            assert expected.action in rejected.stdout, rejected
 
         view = View(browser, shop.node.rest_url)
         shop.callback(view.page.context.close)
