@@ -1,6 +1,7 @@
 """The tutorial's pipeline, and ten common incidents in it."""
 import contextlib
 import dataclasses
+import os
 import pathlib
 from collections.abc import Callable
 from typing import Any
@@ -14,10 +15,11 @@ from test_changes_edges import cli
 from test_changes_verify import warehouse
 
 QUOTA_EXCEEDED = b"<Error><Code>QuotaExceeded</Code><Message>The bucket is full.</Message></Error>"
+TABLE_COUNT = int(os.environ.get("LEVADA_TEST_TABLES", "1"))
 
 
 class Shop(contextlib.ExitStack):
-    """The source `shop` of the table `orders`, the file sink `lake`, and the database sink `warehouse`."""
+    """The source `shop` of `orders` and tables like it, the file sink `lake`, and the database sink `warehouse`."""
 
     def __init__(self, node: levada.Daemon, pg: postgres.Server) -> None:
         super().__init__()
@@ -31,13 +33,18 @@ class Shop(contextlib.ExitStack):
                        CREATE TABLE orders (id int PRIMARY KEY, item text, amount int, country text);
                        INSERT INTO orders VALUES (1, 'tea', 2, 'PT'), (2, 'cup', 9, 'DE'), (3, 'pot', 40, 'FR')""")
 
+        self.tables = ["orders", *(f"orders_{number}" for number in range(1, TABLE_COUNT))]
+        for table in self.tables[1:]:
+            self.pg.sql(f"CREATE TABLE {table} (LIKE orders INCLUDING ALL); INSERT INTO {table} TABLE orders")
+
         keys = {"database.user": "app", "database.password": "first-secret", "retriable.restart.connector.wait.ms": "500"}
         self.worker = create(self.node, shop=source(self.pg, **keys), lake=FILES | (lake or {"path": "lake"}))
         self.sinks = ["lake"]
 
         if has_warehouse:
             self.pg.sql("CREATE DATABASE warehouse")
-            keys = {"topics": "shop.public.orders", "field.include.list": "id,item,amount", "collection.name.format": "orders"}
+            topics = ",".join(f"shop.public.{table}" for table in self.tables)
+            keys = {"topics": topics, "field.include.list": "id,item,amount", "collection.name.format": "${source.table}"}
             assert self.worker.create("warehouse", warehouse(self.pg, "warehouse") | keys).status == 201
             self.sinks.append("warehouse")
         self.expect_equal_data()
@@ -66,22 +73,26 @@ class Expected:
     # What only the user can do or know.
     by_hand: Callable[[], Any] = lambda: None
     value: str = ""
-    # The button that is used instead of the printed commands.
-    button: str = ""
+    # The `levada repair` that ends it. Otherwise that command must leave it to a person.
+    repair: str = ""
+    # Whether `levada repair shop` can delete rows without a further option.
+    needs_yes: bool = False
+    # Whether the web UI's button is used in place of that command.
+    has_button: bool = False
     # The kinds of the findings that no repair can end.
     remaining: str = ""
 
 
 def new_mask(shop: Shop) -> Expected:
     shop.start()
-    shop.run("connectors", "config", "shop", "--set", "column.mask.with.3.chars=public.orders.item")
-    return Expected("shop lake warehouse", "mask of column item", "levada verify lake --table public.orders --repair", button="Repair")
+    shop.run("connectors", "config", "shop", "--set", "column.mask.with.3.chars=" + ",".join(f"public.{table}.item" for table in shop.tables))
+    return Expected("shop lake warehouse", "mask of column item", "--repair", repair="levada repair shop", needs_yes=True, has_button=True)
 
 
 def added_default(shop: Shop) -> Expected:
     shop.start()
-    shop.pg.sql("ALTER TABLE orders ADD is_paid bool DEFAULT true")
-    return Expected("shop lake", "is_paid", "levada verify lake --table public.orders --repair")
+    shop.pg.sql("".join(f"ALTER TABLE {table} ADD is_paid bool DEFAULT true;" for table in shop.tables))
+    return Expected("shop lake", "is_paid", "--repair", repair="levada repair shop", needs_yes=True)
 
 
 def lost_slot(shop: Shop) -> Expected:
@@ -91,7 +102,7 @@ def lost_slot(shop: Shop) -> Expected:
     shop.pg.sql("SELECT pg_drop_replication_slot('levada_changes_shop')")
     shop.order()
     shop.run("connectors", "resume", "shop")
-    return Expected("shop lake", "slot", "levada resync shop --all --max-deletes all", button="Resynchronize")
+    return Expected("shop lake", "slot", "levada resync shop --all --max-deletes all", repair="levada repair shop --max-deletes all")
 
 
 def wrong_password(shop: Shop) -> Expected:
@@ -115,7 +126,10 @@ def full_bucket(shop: Shop) -> Expected:
 
     rejected_methods.update(["PUT", "POST"])
     shop.order()
-    return Expected("lake", "The bucket is full", "by itself", rejected_methods.clear)
+
+    # Beside other tables, only that one stops, and a repair retries it.
+    repair = "levada repair shop" if TABLE_COUNT > 1 else ""
+    return Expected("lake", "The bucket is full", "by itself", rejected_methods.clear, repair=repair)
 
 
 def dropped_key(shop: Shop) -> Expected:
@@ -141,9 +155,9 @@ def rejected_row(shop: Shop) -> Expected:
 
 def edited_copy(shop: Shop) -> Expected:
     shop.start()
-    shop.pg.sql("UPDATE orders SET amount = 0 WHERE id = 1", "warehouse")
+    shop.pg.sql("".join(f"UPDATE {table} SET amount = 0 WHERE id = 1;" for table in shop.tables), "warehouse")
     cli(shop.node, "verify", "warehouse")
-    return Expected("warehouse", "differs", "levada verify warehouse --repair")
+    return Expected("warehouse", "differs", "levada verify warehouse --repair", repair="levada repair shop", needs_yes=True)
 
 
 def unlogged_table(shop: Shop) -> Expected:

@@ -54,6 +54,7 @@ mod consumers;
 mod dropped;
 mod forecast;
 mod freshness;
+mod hazard;
 mod key_repair;
 mod log_plan;
 mod machine;
@@ -87,6 +88,7 @@ pub use command::{Command, CompareRequest, Compared, Publication, ReceiptRead, R
 pub use comparison::Baseline;
 pub use consumers::Readers;
 pub use freshness::{CopyCondition, CopyFreshness, CopySample, Freshness, Sample, SinkPosition, Stage};
+pub use hazard::Hazard;
 pub use machine::Reconciler;
 pub use pipeline::{
     Application, Connector, Halt, PartitionPosition, Pipeline, Positions, Role, Sink, SinkGaps, Source, Subscription,

@@ -3,6 +3,7 @@
 use crate::{
     comparison::Scope,
     consumers::Consumers,
+    hazard::{self, Hazard},
     pipeline::Pipeline,
     rejection::{Interruption, InvalidRequest},
     schedule::Batch,
@@ -31,6 +32,10 @@ pub struct ResyncRequest {
     pub max_deletes: Option<u64>,
     /// Whether only the plan is returned.
     pub dry_run: bool,
+    /// Whether it accepts no [`Hazard`], and no truncation beyond its limit on deletes. A dry run only names these.
+    /// Earlier releases reject this member.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub cautious: bool,
 }
 
 impl ResyncRequest {
@@ -81,6 +86,14 @@ pub struct ResyncTable {
     pub reloaded_sinks: Vec<String>,
     /// Whether the truncation in `reloaded_sinks` hides the archived rows of its dropped partitions.
     pub hides_archive: bool,
+    /// The sinks of both lists whose copies are empty until the rows arrive.
+    pub emptied_sinks: Vec<String>,
+    /// Whether that may remove more rows than the default limit on deletes allows.
+    pub needs_no_limit: bool,
+    /// What only a person should accept.
+    pub hazard: Option<Hazard>,
+    /// The topics that may receive its rows.
+    pub topics: Vec<String>,
     /// Why the source could not read it.
     pub reason: Option<String>,
     /// Whether it is resynchronized, and its report closed.
@@ -116,6 +129,8 @@ pub(crate) struct Plan {
     pub repairs: Vec<Repair>,
     /// The limits of a user's request. `None` for an automatic run.
     pub confirmation: Option<Confirmation>,
+    /// See [`ResyncRequest::cautious`].
+    pub is_cautious: bool,
 }
 
 impl Plan {
@@ -129,9 +144,13 @@ impl Plan {
     pub(crate) fn requested(pipeline: &Pipeline, request: &ResyncRequest) -> Result<Self, InvalidRequest> {
         let consumers = Consumers::of(pipeline);
 
-        let mut plan = Self::default();
+        let mut plan = Self { is_cautious: request.cautious, ..Self::default() };
         for record in select_tables(&consumers, request)? {
             plan.add(&consumers, record, request.max_deletes)?;
+        }
+
+        if request.cautious && !request.dry_run {
+            plan.tables.iter().try_for_each(|table| check_cautious(table, request.max_deletes))?;
         }
         Ok(plan)
     }
@@ -145,6 +164,8 @@ impl Plan {
         let pipeline = consumers.pipeline;
         let facts = consumers.facts(record);
         let has_lost_rows = facts.has_lost_rows();
+        let hazard = Hazard::of(pipeline, &facts);
+        let limits_logs = hazard::limits_logs(pipeline, &facts);
 
         // One limit holds for the plan, the reload and the repairs (invariant 15).
         let limit = DeleteLimit::new(max_deletes, has_lost_rows);
@@ -166,6 +187,11 @@ impl Plan {
             return Err(InvalidRequest::TruncatesLog(source, record.table.clone(), log.clone(), rows));
         }
 
+        let keyed = facts.sinks.iter().map(|sink| sink.name.clone());
+        let mut emptied_sinks: Vec<_> = keyed.filter(|sink| is_truncated(pipeline, sink)).collect();
+        let empties_copy = !emptied_sinks.is_empty() && !has_lost_rows;
+        emptied_sinks.extend(reloaded_sinks.iter().cloned());
+
         self.records.push(record.clone());
         self.topics.extend(pipeline.topics(record));
         self.tables.push(ResyncTable {
@@ -179,6 +205,10 @@ impl Plan {
             other_sinks: consumers.unkeyed(record).map(|sink| sink.name().to_owned()).collect(),
             hides_archive: record.has_archive && pipeline.source.connector.rows.truncates_before_snapshot,
             reloaded_sinks,
+            needs_no_limit: empties_copy || (limits_logs && !emptied_sinks.is_empty()),
+            emptied_sinks,
+            hazard,
+            topics: pipeline.topics(record),
             ..ResyncTable::default()
         });
         Ok(())
@@ -200,12 +230,26 @@ impl Plan {
     }
 }
 
+/// Whether a resynchronization empties the copy in this keyed sink.
+fn is_truncated(pipeline: &Pipeline, sink: &str) -> bool {
+    pipeline.source.connector.rows.truncates_before_snapshot
+        && pipeline.sink(sink).is_some_and(|sink| sink.connector.rows.applies_truncations)
+}
+
+/// The state may have changed since the client's dry run.
+fn check_cautious(table: &ResyncTable, max_deletes: Option<u64>) -> Result<(), InvalidRequest> {
+    if let Some(hazard) = table.hazard {
+        return Err(InvalidRequest::Hazardous(table.table.clone(), hazard));
+    }
+    if table.needs_no_limit && max_deletes != Some(u64::MAX) {
+        return Err(InvalidRequest::ExceedsLimit(table.table.clone()));
+    }
+    Ok(())
+}
+
 /// No sink can limit what a truncation deletes (invariant 15).
 fn check_enforceable(pipeline: &Pipeline, table: &str, sink: &str, limit: DeleteLimit) -> Result<(), InvalidRequest> {
-    let is_truncated = pipeline.source.connector.rows.truncates_before_snapshot
-        && pipeline.sink(sink).is_some_and(|sink| sink.connector.rows.applies_truncations);
-
-    if is_truncated && limit != DeleteLimit::UNLIMITED {
+    if is_truncated(pipeline, sink) && limit != DeleteLimit::UNLIMITED {
         return Err(InvalidRequest::EmptiesCopy(pipeline.name().to_owned(), table.to_owned(), sink.to_owned()));
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! Why a user's request is rejected, or a resynchronization ends early.
 
-use crate::{change_log::ManualReason, pipeline::Halt, schedule::Batch};
+use crate::{change_log::ManualReason, hazard::Hazard, pipeline::Halt, schedule::Batch};
 use levada_connector_api::{Fix, Remedy, ResyncTables};
 use levada_table_sync::resync_remedy;
 
@@ -42,6 +42,12 @@ pub enum InvalidRequest {
         remedy = instead_of_truncation(.1, .2, *.3)
     )]
     TruncatesLog(String, String, String, u64),
+    /// A table of a cautious request, and its hazard.
+    #[error("Only a person can decide on table {0}, because {1}")]
+    Hazardous(String, Hazard),
+    /// A table of a cautious request, whose truncation would circumvent the limit on deletes (invariant 15).
+    #[error("Table {0} would be emptied, which needs --max-deletes all")]
+    ExceedsLimit(String),
     /// The source, and a held table that was to be dismissed.
     #[error("Connector {0} holds table {1}, and a dismissal would hide that; resynchronize the table, or exclude it")]
     HidesHold(String, String),
@@ -91,6 +97,9 @@ pub enum Interruption {
     /// The source has found a gap in its stream, which an earlier request does not confirm (invariant 15).
     #[error("Connector {0} has lost its position in the database's log meanwhile; `levada why` says how to continue")]
     Gap(String),
+    /// A hazard has appeared before the source got a cautious request (invariant 15).
+    #[error("Only a person can decide on it now, because {0}")]
+    Hazardous(Hazard),
     /// The source's position cannot be read, with the error's message.
     #[error("{0}")]
     Unreadable(String),

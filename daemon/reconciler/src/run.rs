@@ -9,6 +9,7 @@ use crate::{
     command::{Command, ReceiptRead},
     comparison::Comparison,
     conditions,
+    hazard::Hazard,
     pipeline::{Halt, Pipeline},
     plan::{Plan, Repair, ResyncSink, RunPhase, RunReport},
     refilling,
@@ -68,6 +69,8 @@ pub(crate) struct Run {
     /// The tables as they were when the source confirmed the request.
     confirmed: Option<Vec<TableRecord>>,
     confirmation: Option<Confirmation>,
+    /// Whether its request accepts no hazard.
+    is_cautious: bool,
     /// What an automatic run sends to change logs.
     log_repair: Option<LogRepair>,
     repairs: VecDeque<Repair>,
@@ -98,6 +101,7 @@ impl Run {
             records: plan.records,
             confirmed: None,
             confirmation: plan.confirmation,
+            is_cautious: plan.is_cautious,
             log_repair,
             repairs: plan.repairs.into(),
             unfinished: BTreeSet::new(),
@@ -114,7 +118,7 @@ impl Run {
         let stage = std::mem::replace(&mut self.stage, Stage::Sent);
         let before = std::mem::discriminant(&stage);
 
-        self.stage = match (stage, self.interruption(turn.pipeline)) {
+        self.stage = match (stage, self.interruption(turn)) {
             (Stage::Ending(reason), _) => {
                 self.end(turn.pipeline.name(), reason, &mut turn.commands);
                 return None;
@@ -150,10 +154,25 @@ impl Run {
         commands.push(Command::ShowRun(self.report));
     }
 
-    fn interruption(&self, pipeline: &Pipeline) -> Option<Interruption> {
+    /// The source itself checks that a cautious run resumes it only on the same server.
+    fn resumption(&self) -> Resumption {
+        if self.is_cautious { Resumption::Automatic } else { Resumption::Confirmed }
+    }
+
+    fn interruption(&self, turn: &Turn<'_>) -> Option<Interruption> {
+        let pipeline = turn.pipeline;
         if self.is_cancelled {
             return Some(Interruption::Cancelled);
         }
+
+        // The signal is repeated until its receipt, and would reach a task that has found another server since.
+        if self.is_cautious && self.confirmed.is_none() {
+            let mut records = self.records.iter().filter_map(|record| latest(pipeline, record));
+            if let Some(hazard) = records.find_map(|record| Hazard::of(pipeline, &turn.consumers.facts(record))) {
+                return Some(Interruption::Hazardous(hazard));
+            }
+        }
+
         pipeline.source.connector.halt.map(|halt| Interruption::NotRunning(pipeline.name().to_owned(), halt))
     }
 
@@ -168,7 +187,7 @@ impl Run {
             return Stage::Planned;
         }
         if turn.pipeline.source.gap.is_some() && !self.report.is_automatic {
-            resumption::resume(turn, Resumption::Confirmed);
+            resumption::resume(turn, self.resumption());
             return Stage::Resuming(turn.now);
         }
 
@@ -194,7 +213,7 @@ impl Run {
             if turn.now < signalled_at + resumption::RESEND_INTERVAL {
                 return Stage::Resuming(signalled_at);
             }
-            resumption::resume(turn, Resumption::Confirmed);
+            resumption::resume(turn, self.resumption());
             return Stage::Resuming(turn.now);
         }
 

@@ -138,7 +138,9 @@ fn has_begun_late(monitor: &Monitor, sink: &Profile, application: &Application, 
 fn offer_reset(monitor: &Monitor, report: &mut Diagnostic) {
     let Some(application) = report.topic.as_ref().and_then(|topic| writer_of(monitor, topic)) else { return };
 
-    let needs_source = |remedy: &Remedy| matches!(remedy.fix, Some(Fix::Resync { .. } | Fix::Repair { .. }));
+    let needs_source = |remedy: &Remedy| {
+        matches!(remedy.fix, Some(Fix::Resync { .. } | Fix::Repair { .. } | Fix::RepairWithLimit { .. }))
+    };
     if refillable_topic(report).is_some() || report.remedies.iter().any(needs_source) {
         report.remedies.retain(|remedy| !needs_source(remedy));
         report.remedies.insert(0, reports::reset_remedy(&application));

@@ -5,8 +5,8 @@ use crate::*;
 use levada_connector_api::{Diagnostic, TableCondition};
 use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
-    Review, TableRecord, Unlogged,
-    change::{Certainty, Change},
+    Review, StreamGap, TableRecord, Unlogged,
+    change::{Certainty, Change, LogRepair},
 };
 use std::time::Duration;
 
@@ -214,6 +214,43 @@ fn a_request_is_rejected_with_its_reason() {
         edit(&mut pipeline, &mut request);
         let rejection = Reconciler::new(0, true).request(&pipeline, &request, SECOND).unwrap_err().to_string();
         assert!(rejection.contains(expected), "{rejection}");
+    }
+}
+
+#[test]
+fn a_cautious_request_accepts_no_hazard_and_keeps_to_the_limit() {
+    type Edit = fn(&mut Pipeline);
+    let hold: Edit = |pipeline| pipeline.records[0].changes[0].needs_confirmation = true;
+    let cases: [(Preset, Edit, &str); 6] = [
+        (Preset::Changes, |pipeline| pipeline.source.gap = Some(StreamGap::Diverged), "another one"),
+        (Preset::Changes, |pipeline| pipeline.records[0].changes[0].log_repair = None, "another one"),
+        (Preset::Changes, |pipeline| pipeline.records[0].has_archive = true, "archived rows"),
+        (Preset::Changes, |pipeline| pipeline.source.gap = Some(StreamGap::Missed), "--max-deletes all"),
+        (Preset::Changes, |pipeline| pipeline.records[0].changes[0].subject = ChangeSubject::Gap, "--max-deletes all"),
+        (Preset::Mirror, hold, "is held"),
+    ];
+
+    for (preset, edit, expected) in cases {
+        let mut pipeline = changed(preset, Certainty::Certain, ChangeSubject::Mixed);
+        pipeline.records[0].changes[0].log_repair = Some(LogRepair::Reload);
+
+        let request = ResyncRequest { tables: vec!["a".to_owned()], cautious: true, ..ResyncRequest::default() };
+        let mut reconciler = Reconciler::new(0, true);
+        reconciler.request(&pipeline, &request, SECOND).unwrap();
+
+        edit(&mut pipeline);
+        let rejection = Reconciler::new(0, true).request(&pipeline, &request, SECOND).unwrap_err().to_string();
+        assert!(rejection.contains(expected), "{rejection}");
+
+        let unlimited = ResyncRequest { max_deletes: Some(u64::MAX), ..request };
+        let is_hazard = Reconciler::new(0, true).request(&pipeline, &unlimited, SECOND).is_err();
+        assert_eq!(is_hazard, !expected.contains("--max-deletes"));
+
+        // A request from before the hazard sends nothing either.
+        let commands =
+            reconciler.step(&pipeline, &[], SECOND * 2).into_iter().chain(reconciler.step(&pipeline, &[], SECOND * 3));
+        let signals = commands.filter(|command| matches!(command, Command::Signal { .. })).count();
+        assert_eq!(signals == 0, is_hazard, "{expected}");
     }
 }
 
