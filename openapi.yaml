@@ -901,9 +901,18 @@ paths:
                     type: object
                     description: What the explanations depend on besides the reports
                     properties:
+                      is_source: {type: boolean}
                       sources: {type: array, items: {type: string}, description: The CDC sources whose topics a sink reads}
                       is_restarted: {type: boolean, description: Whether the worker restarts by itself what has failed}
                       rejected_key: {type: [string, "null"], description: The key whose password a server has rejected}
+                      is_password_rejected: {type: boolean, description: Also if the password comes from a config provider}
+                      is_access_denied: {type: boolean, description: Whether a permission or an access rule has made it fail}
+                      unreadable_records:
+                        type: array
+                        description: The records at which the converters of a sink's tasks have failed
+                        items:
+                          type: object
+                          properties: {converter_key: {type: string}, topic: {type: string}, partition: {type: integer}, offset: {type: integer}}
                   dismissed: {type: array, items: {type: string}, description: The ids of the dismissed problems}
                   lag: {type: [integer, "null"], description: "Records that a sink's group has not committed, also while no task runs"}
                   unsent_dead_letters: {type: [integer, "null"], description: Records in its dead letter queue that have not been resent}
@@ -3114,6 +3123,9 @@ components:
           details: {type: array, items: {type: string}, description: The same for further tables and tasks}
           consequence: {type: string, description: What it means for the data}
           action: {$ref: "#/components/schemas/Steps"}
+          combined_action:
+            $ref: "#/components/schemas/Steps"
+            description: The same action with one command for several tables or sinks, if it has such a form
           alternatives: {type: array, items: {$ref: "#/components/schemas/Steps"}}
           reports:
             type: array
@@ -3584,6 +3596,7 @@ components:
                   found: {type: object, additionalProperties: {type: integer}}
                   sent: {type: integer}
                   not_repairable: {type: integer}
+                  excess_deletes: {type: integer, description: "The extra rows, if their number has prevented the repair"}
                   reason: {type: [string, "null"]}
     Activity:
       description: What a task or a mirror is doing. Branch on this, because the text of a phase may change. Later releases may add values.

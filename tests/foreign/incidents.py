@@ -75,7 +75,7 @@ class Expected:
 def new_mask(shop: Shop) -> Expected:
     shop.start()
     shop.run("connectors", "config", "shop", "--set", "column.mask.with.3.chars=public.orders.item")
-    return Expected("shop lake warehouse", "mask of column item", "levada verify lake --table public.orders --repair", button="Repair")
+    return Expected("shop lake warehouse", "mask of column item", "levada verify shop --table public.orders --repair", button="Repair")
 
 
 def added_default(shop: Shop) -> Expected:
@@ -99,7 +99,10 @@ def wrong_password(shop: Shop) -> Expected:
     shop.pg.sql("ALTER ROLE app PASSWORD 'second-secret'")
     shop.pg.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'")
     shop.order()
-    return Expected("shop", "password authentication", "--set database.password=VALUE", value="second-secret")
+
+    password_file = shop.node.directory / "password"
+    password_file.write_text("second-secret\n")
+    return Expected("shop", "password authentication", "--source-password-file FILE", value=str(password_file))
 
 
 def full_bucket(shop: Shop) -> Expected:

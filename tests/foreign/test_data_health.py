@@ -144,6 +144,11 @@ def test_an_error_at_any_stage_stops_only_its_table_and_loses_no_row(
     eventually(lambda: set(stopped()), bad, worker)
     assert health(worker, "lake")["health"] == "DEGRADED"
 
+    assert "StringConverter" not in stopped()["garbled"]
+    (garbled,) = (one for one in problems(worker, "lake", "table_stopped") if "garbled" in one["text"])
+    run_remedy(daemon, garbled, 0)
+    eventually(lambda: ids("garbled"), [1, 2, 3], worker)
+
     (out / "shop.public.blocked").unlink()
     assert worker.call("PUT", "/connectors/lake/config", sink | {"errors.tolerance": "all"}).status == 200
     expected = {table: [1, 2, 3] for table in tables} | {"unfit": [0, 1, 2, 3]}

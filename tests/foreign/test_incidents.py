@@ -43,7 +43,7 @@ def follow(shop: Shop, steps: list[Any], value: str) -> None:
         if step["sql"]:
             shop.pg.sql(step["sql"])
         elif step["command"]:
-            shop.run(*shlex.split(step["command"].replace("VALUE", value))[1:])
+            shop.run(*shlex.split(step["command"].replace("FILE", value))[1:])
 
 
 @pytest.mark.parametrize("incident", [incidents.new_mask, *(pytest.param(one, marks=pytest.mark.slow) for one in FURTHER)])

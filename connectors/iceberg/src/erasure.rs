@@ -28,8 +28,8 @@ impl FailedErasure {
         }
 
         let text = format!(
-            "deleted values stay beyond iceberg.maintenance.erase-within-ms. Fix this error, and the sink erases them: \
-             {error}"
+            "deleted values stay beyond iceberg.maintenance.erase-within-ms. The sink erases them once this error \
+             ends: {error}"
         );
         Diagnostic::degraded(text).with_kind(ERASURE_OVERDUE)
     }

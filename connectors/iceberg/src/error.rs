@@ -21,6 +21,11 @@ impl Rejection {
     }
 }
 
+/// Marks the error of a dropped or replaced table with `preset=changes`. A new task reports its missing rows as a gap.
+#[derive(Debug, thiserror::Error)]
+#[error("the table is gone")]
+pub(crate) struct TableGone;
+
 /// A failed operation on a table.
 #[derive(Debug)]
 pub(crate) enum Failure {

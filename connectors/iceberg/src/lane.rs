@@ -7,7 +7,7 @@
 use crate::{
     assignment::{Assignment, Owned, Slot},
     config::Keys,
-    error::Failure,
+    error::{Failure, TableGone},
     event::Event,
     table::{Mirror, Services, TableSink, detached},
 };
@@ -34,6 +34,8 @@ pub(crate) struct Outage {
     /// With the table's name.
     pub message: String,
     pub rejection: Option<levada_connector_api::Rejection>,
+    /// Whether the error is marked as [`TableGone`].
+    pub is_gone: bool,
     failures: u32,
     retry_at: Instant,
 }
@@ -165,12 +167,13 @@ impl Lane {
             Stop::after(self.stop.take(), record, cause)
         });
         let rejection = error.rejection();
+        let is_gone = error.source.as_ref().is_some_and(|cause| cause.is::<TableGone>());
         let message = self.stop.as_ref().map_or(error.message, |stop| stop.cause().to_string());
         let took = started.elapsed();
         let pause = if took >= SLOW_FAILURE { (took * 3).min(MAX_PAUSE) } else { Duration::ZERO };
         let retry_at = Instant::now() + BACKOFF.delay(failures).min(keys.commit_interval).max(pause);
         self.outage =
-            Some(Outage { kind: error.kind, message, rejection, failures: failures.saturating_add(1), retry_at });
+            Some(Outage { kind: error.kind, message, rejection, is_gone, failures: failures.saturating_add(1), retry_at });
         self.skip_superseded();
     }
 

@@ -14,7 +14,7 @@ use crate::{
     watch::Watch,
 };
 use levada_connector_api::{
-    Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Gauge, ItemProgress,
+    Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Fix, Remedy, Gauge, ItemProgress,
     Progress, Projection, Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TaskState, TopicPartition,
     block::{RecordRef, SinkBlock},
 };
@@ -598,7 +598,8 @@ impl Running {
     fn report_outages(&self) {
         let is_total = self.tables.values().all(|lane| lane.outage.is_some());
         let problem = |(key, lane): (&Arc<str>, &Lane)| {
-            let message = &lane.outage.as_ref()?.message;
+            let outage = lane.outage.as_ref()?;
+            let message = &outage.message;
             if let Some(stop) = &lane.stop {
                 return Some(stop.diagnostic(key).with_severity(if is_total {
                     Severity::Stalled
@@ -606,7 +607,11 @@ impl Running {
                     Severity::Degraded
                 }));
             }
-            let report = if is_total {
+            let report = if outage.is_gone {
+                let restart = Fix::Restart { connector: self.services.context.connector().to_owned() };
+                let remedy = Remedy::fix("Unless you put the table back, have all its rows written again with", restart);
+                Diagnostic::degraded(message.as_str()).with_remedy(remedy)
+            } else if is_total {
                 Diagnostic::stalled(format!("a commit is retried: {message}"))
             } else {
                 Diagnostic::degraded(format!(

@@ -164,7 +164,8 @@ impl Provider {
             Self::Neon => "through Neon's support",
             Self::SelfHosted => {
                 let sql = format!("ALTER SYSTEM SET {name} = {value};");
-                problem.remedies.push(Remedy::sql(format!("{lead}run as superuser"), sql));
+                let restart = if applied == Applied::AtRestart { ", and then restart the server" } else { "" };
+                problem.remedies.push(Remedy::sql(format!("{lead}run as superuser{restart}"), sql));
 
                 // Statements that are sent together form a transaction, in which `ALTER SYSTEM` is not allowed.
                 if applied == Applied::AtReload {

@@ -1,5 +1,6 @@
 //! What workers exchange about the reasons why a connector is not healthy, so this is a stored format.
 
+use crate::task::UnreadableRecord;
 pub use levada_reconciler::{Cause, CauseKind};
 use serde::{Deserialize, Serialize};
 
@@ -7,12 +8,20 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Circumstances {
+    /// Whether it is a source.
+    pub is_source: bool,
     /// The CDC sources whose topics a sink reads.
     pub sources: Vec<String>,
     /// Whether the worker restarts by itself what has failed.
     pub is_restarted: bool,
     /// The key whose password a server has rejected.
     pub rejected_key: Option<String>,
+    /// Whether a server has rejected its password, wherever that comes from.
+    pub is_password_rejected: bool,
+    /// Whether a permission or an access rule has made it fail.
+    pub is_access_denied: bool,
+    /// The records at which the converters of a sink's tasks have failed.
+    pub unreadable_records: Vec<UnreadableRecord>,
 }
 
 /// What one running task adds to its connector's health.

@@ -1,5 +1,7 @@
 //! Guesses the format of bytes, also for the error message of a converter that could not read them.
 
+use crate::{ByteArrayConverter, ConvertError, StringConverter};
+
 /// How JsonConverter's envelopes begin.
 const ENVELOPE_STARTS: [&[u8]; 2] = [br#"{"schema":{"type":""#, br#"{"schema":null,"payload":"#];
 
@@ -8,11 +10,10 @@ pub fn is_envelope(bytes: &[u8]) -> bool {
     ENVELOPE_STARTS.iter().any(|start| bytes.starts_with(start))
 }
 
-/// Describes the apparent format of the bytes and the converter that reads it, for users who configured a different
-/// one.
-pub(crate) fn looks_like(bytes: &[u8]) -> String {
+/// Adds the apparent format of the bytes and the converter that reads it, for users who configured a different one.
+pub(crate) fn with_apparent_format(mut error: ConvertError, bytes: &[u8]) -> ConvertError {
     let number = |at: usize| bytes.get(at..at + 4).and_then(|id| id.try_into().ok()).map(i32::from_be_bytes);
-    match (bytes.first(), printable(bytes)) {
+    let format = match (bytes.first(), printable(bytes)) {
         (None, _) => "nothing".to_owned(),
         (Some(0), _) if number(1).is_some_and(|id| id > 0) => {
             let id = number(1).unwrap_or_default();
@@ -23,12 +24,21 @@ pub(crate) fn looks_like(bytes: &[u8]) -> String {
             let enable = if envelope { "true" } else { "false" };
             format!("plain JSON, which org.apache.kafka.connect.json.JsonConverter reads with schemas.enable={enable}")
         }
-        (_, Some(_)) => "text, which org.apache.kafka.connect.storage.StringConverter reads".to_owned(),
-        _ => "binary data, which org.apache.kafka.connect.converters.ByteArrayConverter takes as it is".to_owned(),
-    }
+        (_, Some(_)) => {
+            error.raw_converter = Some(StringConverter::CLASS);
+            "text".to_owned()
+        }
+        _ => {
+            error.raw_converter = Some(ByteArrayConverter::CLASS);
+            "binary data".to_owned()
+        }
+    };
+
+    error.message = format!("{}; the record's bytes look like {format}", error.message);
+    error
 }
 
-/// Whether [`looks_like`] describes the bytes as plain JSON.
+/// Whether [`with_apparent_format`] describes the bytes as plain JSON.
 pub(crate) fn looks_like_json(bytes: &[u8]) -> bool {
     printable(bytes).is_some_and(is_json_container)
 }
@@ -56,7 +66,8 @@ mod tests {
             (b"hello", "StringConverter"),
             (b"\xff\xfe\x01", "ByteArrayConverter"),
         ] {
-            assert!(looks_like(bytes).contains(expected_text), "{}", looks_like(bytes));
+            let text = with_apparent_format(ConvertError::new("unreadable"), bytes).to_string();
+            assert!(text.contains(expected_text), "{text}");
         }
     }
 }

@@ -5,7 +5,7 @@ use levada_formats::{FormatError, limits::LimitError};
 
 /// A failed conversion. It is either permanent, like Java's `DataException` and `SerializationException`, or retriable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}{message}", place(.field))]
+#[error("{}{message}{}", place(.field), reader(*.raw_converter))]
 pub struct ConvertError {
     /// The message, in lower case. It contains no record data (invariant 12).
     pub message: String,
@@ -14,6 +14,12 @@ pub struct ConvertError {
     /// Whether the conversion may succeed later, because a service that it needs is unavailable. The record must then
     /// be neither skipped nor failed.
     pub retriable: bool,
+    /// The class of a converter that takes these bytes without parsing them, which not every connector can use.
+    pub raw_converter: Option<&'static str>,
+}
+
+fn reader(class: Option<&str>) -> String {
+    class.map(|class| format!(", which {class} reads")).unwrap_or_default()
 }
 
 fn place(field: &str) -> String {
@@ -23,7 +29,7 @@ fn place(field: &str) -> String {
 impl ConvertError {
     /// A permanent error.
     pub fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), field: String::new(), retriable: false }
+        Self { message: message.into(), field: String::new(), retriable: false, raw_converter: None }
     }
 
     /// A transient error.

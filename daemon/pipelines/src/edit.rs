@@ -18,7 +18,7 @@ use crate::{
     },
 };
 use levada_connect::{guesses, secret_keys::SecretKeys};
-use levada_connector_api::Config;
+use levada_connector_api::{Config, TableCondition};
 use levada_monitor::control::{Cutover, EditedRules};
 use levada_table_sync::{
     TableRecord,
@@ -163,6 +163,11 @@ impl Edit {
         let Change { connector, before, after, patch, .. } = &self.source;
         plan.findings.extend(checks::sharing_error(cx, connector, after).filter(|_| !patch.is_empty()));
 
+        // The lists may already select a table that something else keeps from being captured.
+        if patch.is_empty() {
+            plan.findings.extend(self.uncaptured_additions(cx));
+        }
+
         let changes_tables = patch.keys().any(|key| settings::selects(key)) || !self.selection.is_empty();
         let compares = MirrorFinding::errors(&plan.findings).is_none() && (changes_tables || self.is_moved());
         let mut left_out = Vec::new();
@@ -192,6 +197,16 @@ impl Edit {
             plan.confirmations.push(Confirmation { kind: ConfirmationKind::Reveal, message });
         }
         Ok(plan)
+    }
+
+    /// An error for each table that the edit adds, and that the source reports as not captured.
+    fn uncaptured_additions(&self, cx: &Context) -> Vec<MirrorFinding> {
+        let mut reports = cx.monitor.reports(&self.source.connector);
+        reports.retain(|report| {
+            let is_added = report.diagnostic.table.as_ref().is_some_and(|table| self.selection.adds(table));
+            is_added && report.condition == Some(TableCondition::NotCaptured)
+        });
+        reports.iter().map(|report| error(SOURCE, report.diagnostic.to_string())).collect()
     }
 
     fn is_moved(&self) -> bool {

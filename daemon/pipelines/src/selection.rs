@@ -182,6 +182,11 @@ impl Selection {
         self.tables.is_empty() && self.columns.is_empty()
     }
 
+    /// Whether it asks for this table to be read.
+    pub(crate) fn adds(&self, table: &str) -> bool {
+        self.tables.iter().any(|(name, is_wanted)| *is_wanted && name.text == table)
+    }
+
     /// The patterns that must hide something (invariant 16).
     pub(crate) fn hiding_patterns(&self) -> Vec<String> {
         self.columns.iter().filter(|(_, state)| **state != ColumnState::Clear).map(|(name, _)| name.pattern()).collect()

@@ -111,9 +111,14 @@ impl ManualReason {
     fn remedy(&self, table: &str) -> Option<Remedy> {
         let Self::TooManyDeletes { sink, rows } = self else { return self.consent() };
 
-        let options = ["--table", table, "--repair", "--max-deletes", &rows.to_string()];
-        Some(Remedy::levada("If the source is the right database, run", "verify", &[sink], &options))
+        Some(repair_with_limit(sink, table, *rows))
     }
+}
+
+/// The repair of a table whose extra `rows` exceed the default limit on deletes (invariant 15).
+pub fn repair_with_limit(sink: &str, table: &str, rows: u64) -> Remedy {
+    let options = ["--table", table, "--repair", "--max-deletes", &rows.to_string()];
+    Remedy::levada("If the source is the right database, run", "verify", &[sink], &options)
 }
 
 /// Changes that are missing from a log's history.

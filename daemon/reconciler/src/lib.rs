@@ -57,7 +57,7 @@ mod wall_clock;
 
 pub use assessment::{Assessment, KeyedSink, Obstacle, TableFacts};
 pub use cause::{Cause, CauseKind};
-pub use change_log::{ChangeLog, ManualReason};
+pub use change_log::{ChangeLog, ManualReason, repair_with_limit};
 pub use changed_table::{ChangedTable, OutdatedCopy};
 pub use closing::Dismissal;
 pub use command::{Command, CompareRequest, Compared, Publication, ReceiptRead, Response, Ticket};

@@ -137,7 +137,8 @@ fn output(status: &ClusterStatus) -> Output {
 fn render(status: &ClusterStatus) -> String {
     let mut rows = vec![["NODE", "ADDRESS", "STATE", "METADATA", "LEADS", "REPLICAS", "IN SYNC"].map(str::to_owned)];
     rows.extend(status.nodes.iter().map(|node| {
-        let state = if node.draining { format!("{}, draining", node.state) } else { node.state.clone() };
+        let state = standard_term(&node.state);
+        let state = if node.draining { format!("{state}, draining") } else { state.to_owned() };
         let role = match node.metadata_lag {
             Some(lag @ 1..) if node.state != "away" => format!("{}, {lag} behind", node.role),
             _ => node.role.clone(),
@@ -161,7 +162,7 @@ fn render(status: &ClusterStatus) -> String {
             let name = format!("{}-{}", partition.topic, partition.partition);
             let leader = partition.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
             let lag: Vec<_> = partition.lag.iter().map(|(node, records)| format!("node {node}: {records}")).collect();
-            [name, partition.lack.clone(), leader, list(&partition.replicas), list(&partition.in_sync), lag.join(", ")]
+            [name, standard_term(&partition.lack).to_owned(), leader, list(&partition.replicas), list(&partition.in_sync), lag.join(", ")]
         }));
         table(&mut text, &rows);
     }
@@ -169,6 +170,16 @@ fn render(status: &ClusterStatus) -> String {
         let _ = write!(text, "\n{advice}\n");
     }
     text
+}
+
+/// Kafka's term for a value in the status. The JSON keeps its values, because programs compare them.
+fn standard_term(value: &str) -> &str {
+    match value {
+        "away" => "offline",
+        "copies missing" => "under-replicated",
+        "refuses acks=all" => "below min.insync.replicas",
+        other => other,
+    }
 }
 
 fn table<const N: usize>(text: &mut String, rows: &[[String; N]]) {

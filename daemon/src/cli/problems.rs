@@ -30,7 +30,9 @@ pub(super) fn lines(problem: &Explanation, shows_all: bool) -> Vec<String> {
     let mut lines = vec![format!("{} {connectors}", if is_note { "Note on" } else { "Problem in" })];
     lines.extend(titled("What happened:", happened));
     lines.extend(titled("Your data:", [problem.consequence.clone()]));
-    lines.extend(titled("What to do:", problem.action.iter().flat_map(step_lines)));
+
+    let action = if problem.combined_action.is_empty() { &problem.action } else { &problem.combined_action };
+    lines.extend(titled("What to do:", action.iter().flat_map(step_lines)));
 
     if shows_all {
         for steps in &problem.alternatives {

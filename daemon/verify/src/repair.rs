@@ -131,16 +131,19 @@ fn send_all(
 /// The report before a repair. It has a reason if the table must not be repaired.
 fn plan(table: &Table, max_deletes: Option<u64>, obstacle: Option<&String>) -> RepairReport {
     let found = table.report.differences.clone();
+    let mut excess_deletes = None;
+
     let reason = if table.layout.key_columns == 0 {
         Some("the table has no key".to_owned())
     } else if obstacle.is_some() {
         obstacle.cloned()
     } else if let Err(excess) = table.report.check_deletes(max_deletes) {
+        excess_deletes = Some(excess.deletes);
         Some(format!("{excess}. Check that this is the right database, then pass --max-deletes {}", excess.deletes))
     } else {
         table.report.reason.clone()
     };
-    RepairReport { found, reason, ..RepairReport::default() }
+    RepairReport { found, excess_deletes, reason, ..RepairReport::default() }
 }
 
 /// The source's key for a target's key, if each of its columns arrives unchanged.

@@ -254,6 +254,9 @@ pub struct RepairReport {
     pub sent: u64,
     /// The differing rows that no event can correct.
     pub not_repairable: u64,
+    /// The extra rows, if only the limit on deletes has prevented it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub excess_deletes: Option<u64>,
     /// Why it was not done or not completed.
     pub reason: Option<String>,
 }

@@ -337,8 +337,8 @@ fn undropped(error: &str, must_erase: bool) -> Diagnostic {
     }
 
     Diagnostic::degraded(format!(
-        "a former column could not be dropped, so its values stay despite iceberg.maintenance.erase-within-ms. Fix \
-         this error, and the sink drops and erases it: {error}"
+        "a former column could not be dropped, so its values stay despite iceberg.maintenance.erase-within-ms. The \
+         sink drops and erases it once this error ends: {error}"
     ))
 }
 

@@ -13,7 +13,7 @@ use crate::{
     compatibility,
     config::TableSettings,
     current::{LoadedKeys, check_kind},
-    error::{Failure, Rejection, restart},
+    error::{Failure, Rejection, TableGone, restart},
     index::KeyIndex,
     mirror::{RELOAD_BRANCH, Tracked},
     offsets::{self, Offsets},
@@ -171,9 +171,23 @@ impl Target {
                 let metadata = Arc::clone(&loaded.metadata);
                 self.refresh(loaded, services, assignment).map(|()| metadata)
             }
-            Err(CatalogError::NotFound(_)) => Err(gone("dropped or renamed")),
+            Err(CatalogError::NotFound(_)) => Err(self.gone("dropped or renamed")),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// The error for a dropped or replaced table. It prevents an automatic restart: the table may return, and without a
+    /// preset its missing rows would go unnoticed.
+    fn gone(&self, how: &str) -> Failure {
+        let text = format!("it was {how} while the connector was writing to it");
+        Failure::Task(if self.history.is_some() {
+            ConnectorError::fatal(text).caused_by(TableGone)
+        } else {
+            ConnectorError::fatal(format!(
+                "{text}. A restart continues with the uncommitted records; to write all records again, stop the \
+                 connector and run `levada offsets reset` first"
+            ))
+        })
     }
 
     /// Adopts newer metadata, and drops the buffered records that the table now has.
@@ -185,7 +199,7 @@ impl Target {
     ) -> Result<(), Failure> {
         let LoadedTable { mut metadata, storage, .. } = loaded;
         if metadata.table_uuid != self.uuid {
-            return Err(gone("replaced by another table of the same name"));
+            return Err(self.gone("replaced by another table of the same name"));
         }
         check_kind(&metadata, &services.settings.keys)?;
 
@@ -309,13 +323,4 @@ pub(crate) fn fingerprint(ident: &TableIdent, branch: &str) -> u32 {
 /// The table of the last load.
 pub(super) fn loaded(table: Option<&Table>) -> Result<&Table, ConnectorError> {
     table.ok_or_else(|| ConnectorError::retriable("its metadata is not loaded"))
-}
-
-/// The error for a dropped or replaced table. It prevents an automatic restart, because the task would resume from the
-/// group's offsets and the missing rows would go unnoticed.
-fn gone(how: &str) -> Failure {
-    Failure::Task(ConnectorError::fatal(format!(
-        "it was {how} while the connector was writing to it. A restart continues with the uncommitted records; to write \
-         all records again, stop the connector and run `levada offsets reset` first"
-    )))
 }

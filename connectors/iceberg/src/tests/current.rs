@@ -1,6 +1,6 @@
 //! With `preset=changes` and upserts, a table has the current rows through any change of its key and its columns.
 
-use super::fixture::{TABLE, TOPIC, UNCHANGED, Warehouse};
+use super::fixture::{TABLE, TOPIC, UNCHANGED, Warehouse, ident};
 use crate::connector::IcebergSink;
 use levada_connector_api::{
     Schema, SchemaType, SinkConnector, SinkRecord, Value,
@@ -59,6 +59,19 @@ fn write(warehouse: &Warehouse, extra: &[(&str, &str)], records: &[SinkRecord]) 
 
 fn reports(run: &SinkRun, text: &str) -> bool {
     run.context.problems().iter().any(|problem| problem.text.contains(text))
+}
+
+#[test]
+fn a_dropped_table_is_reported_with_the_restart_that_has_it_written_again() {
+    let warehouse = Warehouse::new();
+    let records = changes(&["c id id=1", "c id id=2"]);
+    let mut run = write(&warehouse, &[], &records[..1]);
+
+    warehouse.catalog.drop_table(&ident(TABLE)).unwrap();
+    run.put(&records[1..]).unwrap();
+    run.commit(&mut GroupOffsets::new()).unwrap();
+
+    assert!(reports(&run, "`levada connectors restart "), "{:?}", run.context.problems());
 }
 
 /// Checks the result with a commit at each place, which the same task or one that has crashed follows.

@@ -25,8 +25,8 @@ levada_connector_api::declare_kinds! {
     /// again](table-changes.md#repairs-of-change-logs). Otherwise, run the `levada resync` command in the report.
     DiagnosticKind::INCOMPLETE_FILES, AtRefill;
 
-    /// A connector cannot read or write one table. That table falls behind, while the others continue. Fix the error
-    /// that the report quotes, and run its command if the table does not resume.
+    /// A connector cannot read or write one table. That table falls behind, while the others continue. The report
+    /// quotes the error, and has the command that resumes the table or skips a stray record.
     DiagnosticKind::TABLE_STOPPED, WithCondition;
 
     /// A source holds a table back, for example because it has taken the name of a dropped one, and its rows would

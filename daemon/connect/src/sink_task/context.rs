@@ -148,6 +148,18 @@ impl Context {
         self.shared.set_stopped_tables(stops.diagnostics(self.connector()));
     }
 
+    /// Stops a table before the record that has failed in `stage`, or returns the error if the task has to fail.
+    pub(super) fn stop_table_at(&self, stage: Stage, partition: &TopicPartition, offset: i64, error: ConnectorError) -> Result<()> {
+        if !self.reports.stops_tables {
+            return Err(error);
+        }
+
+        let mut stops = self.stops.lock();
+        stops.add(stage, partition, offset, error, Instant::now())?;
+        self.shared.set_stopped_tables(stops.diagnostics(self.connector()));
+        Ok(())
+    }
+
     /// Takes the seeks and pauses that the runner has not applied yet.
     pub(super) fn take_changes(&self) -> Option<Changes> {
         self.requests.lock().take_changes()
@@ -241,14 +253,7 @@ impl SinkTaskContext for Context {
     }
 
     fn stop_table(&self, partition: &TopicPartition, offset: i64, error: ConnectorError) -> Result<()> {
-        if !self.reports.stops_tables {
-            return Err(error);
-        }
-
-        let mut stops = self.stops.lock();
-        stops.add(partition, offset, error, Instant::now())?;
-        self.shared.set_stopped_tables(stops.diagnostics(self.connector()));
-        Ok(())
+        self.stop_table_at(Stage::TaskPut, partition, offset, error)
     }
 
     fn flush_reports(&self) -> Result<()> {

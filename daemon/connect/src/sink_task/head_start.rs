@@ -1,7 +1,8 @@
 //! Lets the group catch up with a task that begins ahead of it.
 //!
-//! A sink that stores offsets with its data is ahead after a crash between its own commit and the group's. If the topic
-//! then stays quiet, no put advances the group. Its lag would remain, and verifications would wait for it forever.
+//! A sink that stores offsets with its data is ahead after a crash between its own commit and the group's, and so is a
+//! new change log that continues where its target ends. If the topic then stays quiet, no put advances the group. Its lag
+//! would remain, and verifications would wait for it forever.
 
 use super::{SinkTaskOptions, cuts, late_start::positions, offsets::Offsets};
 use crate::task::SharedTaskState;

@@ -68,8 +68,8 @@ impl Offsets {
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         let Some(entry) = self.entries.get_mut(partition) else { return false };
 
-        // A new change log continues where its target ends. The commit shows that, even if no record ever arrives.
-        if entry.consumed.is_some() || entry.metadata == TRIMMED {
+        // `head_start` decides on a seek before the first put.
+        if entry.consumed.is_some() {
             entry.consumed = Some(offset);
         }
         entry.is_rewound |= Some(offset) < entry.committed;

@@ -52,7 +52,7 @@ impl Needs {
 /// Why the conversion of a partition's records has ended early.
 pub(super) enum Unconverted {
     /// A record has failed, and errors are not tolerated. The records before it are converted.
-    Rejected { offset: i64, error: ConnectorError },
+    Rejected { offset: i64, stage: Stage, error: ConnectorError },
     /// The task cannot continue.
     Broken(TaskFailure),
 }
@@ -200,7 +200,13 @@ fn value_of(
     } else {
         converter.to_connect_with(topic, headers, bytes)
     };
-    Some(read.map_err(|error| (stage, converter.class().to_owned(), error)))
+    Some(read.map_err(|mut error| {
+        // These sinks need change events, so a converter that does not parse would ruin all their tables.
+        if matches!(spec.options.preset, Some(Preset::Changes | Preset::Mirror)) {
+            error.raw_converter = None;
+        }
+        (stage, converter.class().to_owned(), error)
+    }))
 }
 
 /// Returns `None` if the task is asked to stop first.
@@ -320,7 +326,7 @@ fn give_up(
         let error = ConnectorError { message: error.message + part, ..error };
 
         let source = if matches!(stage, Stage::Transformation) { event_source(spec, position) } else { None };
-        return Err(Unconverted::Rejected { offset: position.offset, error: with_table(error, source.as_ref()) });
+        return Err(Unconverted::Rejected { offset: position.offset, stage, error: with_table(error, source.as_ref()) });
     }
 
     match (position.original, &mut *position.dead_letters.lock()) {

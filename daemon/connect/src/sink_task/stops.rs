@@ -4,11 +4,11 @@
 //! until the task restarts or its partition moves. A target can recover, so a table that it has rejected is also attempted
 //! again, with backoff. Either way, the table continues at its committed offset (invariant 7).
 
-use crate::task::{TaskFailure, TraceKinds};
+use crate::task::{Stage, TaskFailure, TraceKinds, UnreadableRecord};
 use levada_backoff::Backoff;
 use levada_bus::PartitionRecords;
 use levada_connector_api::{
-    ConnectorError, Diagnostic, DiagnosticKind, ErrorKind, Remedy, Result, Severity, TopicPartition,
+    ConnectorError, Diagnostic, DiagnosticKind, ErrorKind, Fix, Remedy, Result, Severity, TopicPartition,
 };
 use levada_env::Instant;
 use std::{collections::BTreeMap, time::Duration};
@@ -30,6 +30,7 @@ enum Retry {
 struct Stop {
     /// The offset of the first record that is not written.
     offset: i64,
+    stage: Stage,
     error: ConnectorError,
     retry: Retry,
     /// The attempts that have failed since the stop.
@@ -54,6 +55,7 @@ impl Stops {
     /// alone, because the topics of the others may not exist yet.
     pub(super) fn add(
         &mut self,
+        stage: Stage,
         partition: &TopicPartition,
         offset: i64,
         error: ConnectorError,
@@ -74,7 +76,7 @@ impl Stops {
 
         let retry =
             if error.kind == ErrorKind::Data { Retry::Never } else { Retry::DueAt(now + BACKOFF.delay(retries)) };
-        self.stopped.insert(partition.clone(), Stop { offset, error, retry, retries });
+        self.stopped.insert(partition.clone(), Stop { offset, stage, error, retry, retries });
         Ok(())
     }
 
@@ -135,7 +137,7 @@ impl Stops {
 
         self.stopped
             .iter()
-            .map(|(partition, stop)| stop.diagnostic(sink, &partition.topic).with_severity(severity))
+            .map(|(partition, stop)| stop.diagnostic(sink, partition).with_severity(severity))
             .collect()
     }
 }
@@ -145,20 +147,32 @@ impl Stop {
         matches!(self.retry, Retry::BegunAt(_))
     }
 
-    fn diagnostic(&self, sink: &str, topic: &str) -> Diagnostic {
+    fn diagnostic(&self, sink: &str, partition: &TopicPartition) -> Diagnostic {
         let Self { offset, error, .. } = self;
-        let restart = match self.retry {
-            Retry::Never => "Fix this error. Unless that changes the sink's configuration, then run",
-            Retry::DueAt(_) | Retry::BegunAt(_) => {
-                "Fix this error, and the table resumes by itself. To retry at once, run"
-            }
-        };
+        let topic = &*partition.topic;
 
-        // `errors.tolerance=all` is no remedy: every row may have this error, and would then be dropped.
         Diagnostic::degraded(format!("the table of topic {topic} has stopped at offset {offset}: {error}"))
             .with_kind(DiagnosticKind::TABLE_STOPPED)
             .with_topic(topic)
-            .with_remedy(Remedy::levada(restart, "connectors restart", &[sink], &[]))
+            .with_remedy(self.remedy(sink, partition))
+    }
+
+    /// `errors.tolerance=all` is no remedy: every row may have this error, and would then be dropped.
+    fn remedy(&self, sink: &str, partition: &TopicPartition) -> Remedy {
+        let restart = |instruction| Remedy::fix(instruction, Fix::Restart { connector: sink.to_owned() });
+        if self.retry != Retry::Never {
+            return restart("The table resumes by itself once this error has ended. To retry at once, run");
+        }
+
+        if let Some(record) = UnreadableRecord::at(self.stage, partition, self.offset) {
+            return record.skip(sink);
+        }
+
+        if self.stage == Stage::Transformation {
+            let instruction = "Change the transform, or give it a predicate that leaves out this table. To see its keys, run";
+            return Remedy::levada(instruction, "connectors config", &[sink], &[]);
+        }
+        restart("Change the sink's configuration so that it takes this record. If you correct the target instead, then run")
     }
 }
 
@@ -180,10 +194,10 @@ mod tests {
     fn only_a_transient_error_fails_the_task_and_a_target_that_takes_no_table_stalls_it() {
         let (mut stops, now) = (two_tables(), Instant::now());
         let outage = ConnectorError::retries_used_up("gave up", ConnectorError::retriable("timeout"));
-        assert!(stops.add(&table("a"), 0, outage, now).is_err());
+        assert!(stops.add(Stage::TaskPut, &table("a"), 0, outage, now).is_err());
 
         for (topic, severity) in [("a", Severity::Degraded), ("b", Severity::Stalled)] {
-            stops.add(&table(topic), 0, ConnectorError::fatal("denied"), now).unwrap();
+            stops.add(Stage::TaskPut, &table(topic), 0, ConnectorError::fatal("denied"), now).unwrap();
             assert_eq!(stops.diagnostics("lake")[0].severity, severity);
         }
     }
@@ -192,11 +206,11 @@ mod tests {
     fn a_table_that_the_target_rejects_is_retried_with_backoff_until_it_commits() {
         let (mut stops, start) = (two_tables(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        stops.add(&table("a"), 7, ConnectorError::fatal("denied"), at(0)).unwrap();
-        stops.add(&table("b"), 7, ConnectorError::data("too wide"), at(0)).unwrap();
+        stops.add(Stage::TaskPut, &table("a"), 7, ConnectorError::fatal("denied"), at(0)).unwrap();
+        stops.add(Stage::TaskPut, &table("b"), 7, ConnectorError::data("too wide"), at(0)).unwrap();
 
         assert_eq!(stops.take_due(at(5), |_| true), [table("a")]);
-        stops.add(&table("a"), 7, ConnectorError::fatal("denied"), at(5)).unwrap();
+        stops.add(Stage::TaskPut, &table("a"), 7, ConnectorError::fatal("denied"), at(5)).unwrap();
         assert_eq!(stops.take_due(at(14), |_| true), []);
         assert_eq!(stops.take_due(at(15), |_| true), [table("a")]);
 
@@ -207,10 +221,25 @@ mod tests {
     }
 
     #[test]
+    fn only_a_record_that_cannot_be_read_is_skipped() {
+        for (stage, error, command) in [
+            (Stage::ValueConverter, ConnectorError::data("no JSON"), "levada offsets set lake a/0=8 --stop"),
+            (Stage::ValueConverter, ConnectorError::fatal("denied"), "levada connectors restart lake"),
+            (Stage::Transformation, ConnectorError::data("no field"), "levada connectors config lake"),
+            (Stage::TaskPut, ConnectorError::data("too wide"), "levada connectors restart lake"),
+        ] {
+            let mut stops = two_tables();
+            stops.add(stage, &table("a"), 7, error, Instant::now()).unwrap();
+
+            assert_eq!(stops.diagnostics("lake")[0].remedies[0].action.to_string(), command);
+        }
+    }
+
+    #[test]
     fn the_earliest_stop_lasts_while_its_partition_is_assigned() {
         let mut stops = two_tables();
         for offset in [7, 3, 9] {
-            stops.add(&table("a"), offset, ConnectorError::data("too wide"), Instant::now()).unwrap();
+            stops.add(Stage::TaskPut, &table("a"), offset, ConnectorError::data("too wide"), Instant::now()).unwrap();
         }
 
         stops.assigned(&[table("a"), table("c")]);

@@ -16,7 +16,7 @@ use levada_bus::WriteRecord;
 use levada_connector_api::{Config, Diagnostic, TaskState};
 use levada_reconciler::{LogRepairs, OutdatedCopy};
 use levada_table_sync::Renames;
-use levada_verify::{Completeness, TableReport, Verdict};
+use levada_verify::{Completeness, Difference, TableReport, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::broadcast;
@@ -44,6 +44,10 @@ pub struct LastVerification {
     /// For a table that differs, the columns that every run which found that has left out.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ignored_columns: BTreeMap<String, BTreeSet<String>>,
+    /// The tables that still differ because their last run, a repair, was rejected. Each has its extra rows, if only
+    /// their number was the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub rejected_repairs: BTreeMap<String, Option<u64>>,
 }
 
 /// What is wrong with a table, by what corrects it.
@@ -54,6 +58,8 @@ pub enum Flaw {
     Rows,
     /// Rows differ, and have no key.
     KeylessRows,
+    /// Rows differ, and some occur more than once. An event replaces only one of those.
+    DuplicatedRows,
     /// One of its files is missing or damaged.
     Unreadable,
     /// It would differ again if its rows were resent.
@@ -73,12 +79,13 @@ impl Flaw {
             }
             Verdict::Different if table.is_explained_by_moved_files() => {
                 // Moving a file corrects nothing.
-                before.filter(|flaw| matches!(flaw, Self::Rows | Self::KeylessRows))
+                before.filter(|flaw| matches!(flaw, Self::Rows | Self::KeylessRows | Self::DuplicatedRows))
             }
             Verdict::Different if !table.differences.keys().all(|kind| kind.is_about_stored_rows()) => {
                 Some(Self::Recurring)
             }
             Verdict::Different if table.is_keyless => Some(Self::KeylessRows),
+            Verdict::Different if table.differences.contains_key(&Difference::Duplicated) => Some(Self::DuplicatedRows),
             Verdict::Different => Some(Self::Rows),
             _ => before,
         }
@@ -113,6 +120,11 @@ impl LastVerification {
             self.ignored_columns.insert(table.table.clone(), always_ignored);
         }
 
+        match table.repair.as_ref().filter(|repair| differs && repair.reason.is_some()) {
+            Some(rejected) => self.rejected_repairs.insert(table.table.clone(), rejected.excess_deletes),
+            None => self.rejected_repairs.remove(&table.table),
+        };
+
         let flaw = Flaw::after(self.flaws.remove(&table.table), table);
         self.flaws.extend(flaw.map(|flaw| (table.table.clone(), flaw)));
 
@@ -133,7 +145,7 @@ impl LastVerification {
     /// A later run changes the ids, so that an earlier resynchronization does not end what it finds.
     pub fn refillable(&self) -> impl Iterator<Item = (String, &String, &String)> {
         self.sources.iter().filter_map(|(table, sources)| match (self.flaws.get(table), &sources[..]) {
-            (None | Some(Flaw::Rows | Flaw::KeylessRows), [source]) => {
+            (None | Some(Flaw::Rows | Flaw::KeylessRows | Flaw::DuplicatedRows), [source]) => {
                 Some((format!("{table} at {}", self.finished_ms), table, source))
             }
             _ => None,

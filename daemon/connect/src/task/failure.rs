@@ -1,5 +1,6 @@
 //! Why a task became FAILED, and the trace that its status carries.
 
+use super::UnreadableRecord;
 use levada_bus::BusError;
 use levada_connector_api::{ConnectorError, ErrorKind, Rejection};
 use levada_kafka_wire::ErrorCode;
@@ -57,6 +58,11 @@ impl TaskFailure {
         Self { trace, cancelled: false }
     }
 
+    /// Names the record whose conversion has caused it.
+    pub(crate) fn at_record(self, record: &UnreadableRecord) -> Self {
+        Self { trace: format!("{}\n{}", self.trace, record.frame()), ..self }
+    }
+
     /// A connector call panicked.
     pub(crate) fn panicked(call: Option<&'static str>, payload: &(dyn Any + Send)) -> Self {
         let text = payload
@@ -95,7 +101,7 @@ pub struct TraceKinds {
 }
 
 impl TraceKinds {
-    /// The only place that derives a decision from a trace. The causes of a Java plugin's exception exist only as its
+    /// The causes of a Java plugin's exception exist only as its
     /// stack trace, so the exception class at the start of a line or after `Caused by: ` serves as the error code.
     pub fn decode(trace: &str) -> Self {
         let errors = trace.lines().map(|line| line.strip_prefix("Caused by: ").unwrap_or(line));
@@ -199,6 +205,17 @@ mod tests {
             assert_eq!(TraceKinds::decode(&trace).rejection, rejection);
             assert_eq!(cause(Some(&trace)), "no");
         }
+    }
+
+    #[test]
+    fn an_unreadable_record_is_decoded_and_stays_out_of_the_summary() {
+        let record = UnreadableRecord { converter_key: "key.converter".to_owned(), topic: "a.b".to_owned(), partition: 2, offset: 7 };
+        let failure = TaskFailure::tolerance_exceeded(&ConnectorError::data("no JSON"), "here");
+        assert_eq!(UnreadableRecord::of_trace(&failure.trace), None);
+
+        let trace = failure.at_record(&record).trace;
+        assert_eq!(UnreadableRecord::of_trace(&trace), Some(record));
+        assert_eq!(cause(Some(&trace)), "no JSON (here)");
     }
 
     #[test]

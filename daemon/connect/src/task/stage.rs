@@ -28,6 +28,16 @@ impl Stage {
         converters.into_iter().find(|stage| stage.name() == name).unwrap_or(Self::Transformation)
     }
 
+    /// The key that names the stage's converter, if it has one.
+    pub(crate) fn converter_key(self) -> Option<&'static str> {
+        match self {
+            Self::KeyConverter => Some("key.converter"),
+            Self::ValueConverter => Some("value.converter"),
+            Self::HeaderConverter => Some("header.converter"),
+            _ => None,
+        }
+    }
+
     /// Connect's name.
     pub fn name(self) -> &'static str {
         match self {

@@ -17,7 +17,7 @@ pub(super) mod write;
 
 use super::{
     BatchReader, ConvertError, Converter, HeaderConverter, Picker, RowEncoder, SchemaAndValue,
-    detect::{looks_like, looks_like_json},
+    detect::{looks_like_json, with_apparent_format},
 };
 use bytes::Bytes;
 use cache::SchemaCache;
@@ -231,11 +231,8 @@ impl JsonConverter {
 }
 
 /// Names the converter that would read the bytes, in an error about bytes that are not JSON.
-fn other_format(mut error: ConvertError, bytes: &[u8]) -> ConvertError {
-    if !looks_like_json(bytes) {
-        error.message = format!("{}; the record's bytes look like {}", error.message, looks_like(bytes));
-    }
-    error
+fn other_format(error: ConvertError, bytes: &[u8]) -> ConvertError {
+    if looks_like_json(bytes) { error } else { with_apparent_format(error, bytes) }
 }
 
 fn not_an_envelope() -> ConvertError {

@@ -1,7 +1,7 @@
 //! Where a record carries its schema id: in a prefix or in a header.
 
 use super::registry::Known;
-use crate::{ConvertError, detect::looks_like};
+use crate::{ConvertError, detect::with_apparent_format};
 use bytes::{Buf, Bytes};
 use levada_connector_api::RawHeader;
 use std::borrow::Cow;
@@ -61,8 +61,7 @@ pub fn has_schema_id(is_key: bool, headers: &[RawHeader], bytes: &[u8]) -> bool 
 /// Splits a record into its schema id and the value's bytes.
 pub(super) fn split(is_key: bool, headers: &[RawHeader], bytes: Bytes) -> Result<(Id, Bytes), ConvertError> {
     let (id, buffer, start) = locate(is_key, headers, &bytes).ok_or_else(|| {
-        let looks = looks_like(&bytes);
-        ConvertError::new(format!("unknown magic byte: the record names no schema; its bytes look like {looks}"))
+        with_apparent_format(ConvertError::new("unknown magic byte: the record names no schema"), &bytes)
     })?;
 
     let mut body = if let Cow::Owned(joined) = buffer { joined } else { bytes };

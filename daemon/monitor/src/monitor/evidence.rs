@@ -36,7 +36,7 @@ pub(crate) struct Evidence<'a> {
     pub outage: Option<String>,
     /// Whether it is a sink that keeps rows by key.
     pub is_keyed: bool,
-    pub is_change_log: bool,
+    pub target: verdicts::TargetKind,
     pub gaps: Gaps,
     /// The ids of the stored reports about signals that a running task can still commit.
     pub pending_signals: Vec<String>,
@@ -78,7 +78,7 @@ impl Evidence<'_> {
             reports.extend(positions.causes(self.name, run).into_iter().map(|cause| self.reporter.report(cause)));
         }
         if let Some(last) = &self.verification {
-            reports.extend(verdicts::reports(self.name, last, self.is_change_log));
+            reports.extend(verdicts::reports(self.name, last, self.target));
         }
 
         for found in self.checks {

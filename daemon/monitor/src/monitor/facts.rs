@@ -1,6 +1,6 @@
 //! Gathers the evidence about a connector from the tasks of this worker, the notes of the others, and the stores.
 
-use super::{evidence::Evidence, state::Monitor};
+use super::{verdicts::TargetKind, evidence::Evidence, state::Monitor};
 use crate::facts::RunState;
 use levada_connect::{
     cause::CauseKind,
@@ -68,7 +68,7 @@ pub(super) fn observe(
         operation: view.operation(name),
         outage: view.outage.cause(),
         is_keyed: monitor.profiles.get(name).is_some_and(|sink| sink.keeps_by_key(None)),
-        is_change_log: monitor.profiles.is_change_log(name),
+        target: target_kind(monitor, name),
         gaps,
         pending_signals,
         positions: monitor.positions(name),
@@ -106,6 +106,16 @@ fn shared_state(note: &TaskNote) -> KnownState {
     let causes = note.problems.stalls.iter().chain(&note.problems.others);
     let implied = Implied::by(causes.filter(|cause| cause.kind == CauseKind::Reported).map(|cause| &cause.diagnostic));
     KnownState { is_partial: implied.may_be_cut, state: implied.into_state(None) }
+}
+
+fn target_kind(monitor: &Monitor, sink: &str) -> TargetKind {
+    if monitor.profiles.is_change_log(sink) {
+        TargetKind::ChangeLog
+    } else if monitor.view().is_mirror(sink) {
+        TargetKind::Mirror
+    } else {
+        TargetKind::Other
+    }
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use levada_connect::{
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
-use levada_connector_api::{Diagnostic, Severity};
+use levada_connector_api::{Diagnostic, Rejection, Severity};
 use levada_reconciler::{Feed, Report};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -78,11 +78,17 @@ impl Monitor {
 
     /// What the explanation of a connector's reports depends on.
     pub fn circumstances(&self, name: &str, status: Option<&ConnectorStatus>) -> Circumstances {
-        let is_sink = status.is_some_and(|status| status.kind == "sink");
+        let Some(status) = status else { return Circumstances::default() };
+        let is_sink = status.kind == "sink";
+
         Circumstances {
+            is_source: status.kind == "source",
             sources: if is_sink { remedies::cdc_sources(self, &self.view().topics(name)) } else { Vec::new() },
-            is_restarted: status.is_some_and(|status| recovery::is_restarted(self, status)),
-            rejected_key: status.and_then(|status| recovery::rejected_key(self.view(), status)),
+            is_restarted: recovery::is_restarted(self, status),
+            rejected_key: recovery::rejected_key(self.view(), status),
+            is_password_rejected: recovery::has_rejection(status, Rejection::Password),
+            is_access_denied: recovery::has_rejection(status, Rejection::Access),
+            unreadable_records: recovery::unreadable_records(status),
         }
     }
 

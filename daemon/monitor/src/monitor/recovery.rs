@@ -7,7 +7,7 @@ use levada_connect::{
     herder::{View, rejections},
     kinds::{RESTARTED, RETRYING_REJECTION},
     store::{ConnectorStatus, State},
-    task::{TaskId, TraceKinds},
+    task::{TaskId, TraceKinds, UnreadableRecord},
     worker::{RestartPolicy, RunningTask},
 };
 use levada_connector_api::{Diagnostic, Rejection};
@@ -30,7 +30,7 @@ pub(super) fn restart_finding(view: &View, id: &TaskId, task: &dyn RunningTask) 
 /// The finding of a failed connector that the worker will restart because it was rejected.
 pub(super) fn rejection_finding(monitor: &Monitor, status: &ConnectorStatus) -> Option<Diagnostic> {
     let RestartPolicy::Retry { max, .. } = monitor.herder.options.restart else { return None };
-    let is_rejected = rejections(status).any(|rejection| rejection == Rejection::Access);
+    let is_rejected = has_rejection(status, Rejection::Access);
     if !is_rejected || !monitor.view().has_preset(&status.name) || !monitor.view().has_worked(&status.name) {
         return None;
     }
@@ -52,9 +52,20 @@ pub(super) fn is_restarted(monitor: &Monitor, status: &ConnectorStatus) -> bool 
     (retries && is_transient) || rejection_finding(monitor, status).is_some()
 }
 
+/// Whether the connector or one of its tasks has failed because a server has rejected it in this way.
+pub(super) fn has_rejection(status: &ConnectorStatus, wanted: Rejection) -> bool {
+    rejections(status).any(|rejection| rejection == wanted)
+}
+
+/// The records at which tasks have failed.
+pub(super) fn unreadable_records(status: &ConnectorStatus) -> Vec<UnreadableRecord> {
+    let failed = status.tasks.iter().map(|(_, task)| task).filter(|task| task.state == State::Failed);
+    failed.filter_map(|task| UnreadableRecord::of_trace(task.trace.as_deref()?)).collect()
+}
+
 /// The key of the password that a server has rejected. One from a config provider must be corrected there instead.
 pub(super) fn rejected_key(view: &View, status: &ConnectorStatus) -> Option<String> {
-    if !rejections(status).any(|rejection| rejection == Rejection::Password) {
+    if !has_rejection(status, Rejection::Password) {
         return None;
     }
 

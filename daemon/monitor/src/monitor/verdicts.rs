@@ -5,13 +5,25 @@ use levada_connect::{
     kinds::{NOT_VERIFIED, TARGET_DIFFERS, TARGET_UNREADABLE},
     store::{Flaw, LastVerification},
 };
-use levada_connector_api::{Diagnostic, Fix, Remedy, Severity, TableCondition};
-use levada_reconciler::{Report, Subject};
+use levada_connector_api::{Diagnostic, Fix, Remedy, ResyncTables, Severity, TableCondition};
+use levada_reconciler::{Report, Subject, repair_with_limit};
 use levada_table_sync::resync_remedy;
 use levada_verify::{State, TableReport, Verdict};
 
 /// The tables that a message names.
 const NAMED_TABLES: usize = 5;
+/// The tables that a report gives commands of their own (invariant 9).
+const COMMANDED_TABLES: usize = 20;
+
+/// The kind of a sink's target, which decides what corrects it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum TargetKind {
+    ChangeLog,
+    Mirror,
+    /// Resent rows may be added to the ones that it has.
+    #[default]
+    Other,
+}
 
 /// What a run has left out on request.
 #[derive(Clone, Copy, Default)]
@@ -41,13 +53,14 @@ pub(super) fn updated(
 
     // After a whole run, only the wrong tables that still exist keep their earlier results.
     if !omitted.any() {
-        let LastVerification { tables, sources, flaws, ignored_columns, .. } = &mut last;
+        let LastVerification { tables, sources, flaws, ignored_columns, rejected_repairs, .. } = &mut last;
         let may_exist = |name: &String| run.reason.is_some() || run.tables.iter().any(|table| table.table == *name);
 
         tables.retain(|name, verdict| (*verdict == Verdict::Different || flaws.contains_key(name)) && may_exist(name));
         sources.retain(|name, _| tables.contains_key(name));
         flaws.retain(|name, _| tables.contains_key(name));
         ignored_columns.retain(|name, _| tables.contains_key(name));
+        rejected_repairs.retain(|name, _| tables.contains_key(name));
     }
 
     for table in &run.tables {
@@ -71,7 +84,8 @@ pub(super) fn as_report(sink: &str, last: LastVerification) -> levada_verify::Re
 }
 
 /// The reports of a sink's last verification (invariant 11). Each names a few of its tables, and concerns all of them.
-pub(super) fn reports(sink: &str, last: &LastVerification, is_change_log: bool) -> Vec<Report> {
+pub(super) fn reports(sink: &str, last: &LastVerification, target: TargetKind) -> Vec<Report> {
+    let is_change_log = target == TargetKind::ChangeLog;
     let is_unreadable = |name: &&String| last.flaws.get(*name) == Some(&Flaw::Unreadable);
     let with_verdict = |verdict: Verdict| -> Vec<&String> {
         let tables = last.tables.iter().filter(|(_, own)| **own == verdict).map(|(name, _)| name);
@@ -94,10 +108,10 @@ pub(super) fn reports(sink: &str, last: &LastVerification, is_change_log: bool) 
     // Users may move or delete a change log's complete files, which shows no fault of the sink.
     let (wrong, moved): (Vec<_>, Vec<_>) =
         with_verdict(Verdict::Different).into_iter().partition(|name| !is_change_log || last.flaws.contains_key(*name));
-    if let Some(found) = difference(sink, last, &wrong, is_change_log) {
+    if let Some(found) = difference(sink, last, &wrong, target) {
         reports.push(damage(found, last, &wrong));
     }
-    if let Some(mut found) = difference(sink, last, &moved, is_change_log) {
+    if let Some(mut found) = difference(sink, last, &moved, target) {
         found.message.push_str(", where files may have been removed");
         found.remedies.splice(..0, resyncs("If a view fails because a file is gone, run", last, &moved));
         reports.push(note(found));
@@ -135,23 +149,47 @@ fn note(found: Diagnostic) -> Report {
 }
 
 /// The report of tables that differ, with the remedies that can correct them.
-fn difference(sink: &str, last: &LastVerification, tables: &[&String], is_change_log: bool) -> Option<Diagnostic> {
+fn difference(sink: &str, last: &LastVerification, tables: &[&String], target: TargetKind) -> Option<Diagnostic> {
     let mut report = about("the last verification found that the target differs from its source in", tables)?
         .with_kind(TARGET_DIFFERS);
 
-    let flaw = |name: &String| if is_change_log { last.flaws.get(name).copied() } else { None };
-    if tables.iter().any(|name| matches!(flaw(name), None | Some(Flaw::Rows))) {
-        report.remedies.push(Remedy::fix("To correct the rows that differ, run", Fix::repair(sink, None)));
+    let mut needs_repair = false;
+    let mut over_limit = Vec::new();
+    let mut resent = Vec::new();
+    for name in tables {
+        match (last.flaws.get(*name), last.rejected_repairs.get(*name)) {
+            (Some(Flaw::KeylessRows | Flaw::DuplicatedRows), _) if target != TargetKind::Other => resent.push(*name),
+            (_, Some(Some(rows))) => over_limit.push(repair_with_limit(sink, name, *rows)),
+            (_, Some(None)) => {}
+            (Some(Flaw::Recurring), _) if target == TargetKind::ChangeLog => {}
+            _ => needs_repair = true,
+        }
     }
 
-    let keyless: Vec<_> = tables.iter().copied().filter(|name| flaw(name) == Some(Flaw::KeylessRows)).collect();
-    report.remedies.extend(resyncs("To correct a table without a key, run", last, &keyless));
-    Some(report.with_remedy(Remedy::levada("To list the rows, run", "verify", &[sink], &[])))
+    // The repair of all tables comes last, because it fails as long as one of the others differs.
+    let mut steps = resyncs("To correct a table without a key or with duplicated rows, run", last, &resent);
+    steps.extend(over_limit.into_iter().take(COMMANDED_TABLES));
+    if needs_repair {
+        steps.push(Remedy::fix("To correct the rows that differ, run", Fix::repair(sink, None)));
+    }
+
+    report.remedies = as_one_choice(steps);
+    Some(report.with_remedy(Remedy::levada("To list the rows and their possible causes, run", "verify", &[sink], &[])))
 }
 
+/// One choice that has the source tables of all these `tables` sent again.
 fn resyncs(instruction: &str, last: &LastVerification, tables: &[&String]) -> Vec<Remedy> {
-    let sources = tables.iter().filter_map(|name| last.sources.get(*name)).flatten();
-    sources.take(NAMED_TABLES).map(|table| resync_remedy(instruction, None, table, None)).collect()
+    let sources: Vec<_> = tables.iter().filter_map(|name| last.sources.get(*name)).flatten().collect();
+    if sources.len() > COMMANDED_TABLES {
+        return vec![Remedy::fix(instruction, Fix::Resync { source: None, tables: ResyncTables::All, max_deletes: None })];
+    }
+
+    as_one_choice(sources.into_iter().map(|table| resync_remedy(instruction, None, table, None)).collect())
+}
+
+fn as_one_choice(mut steps: Vec<Remedy>) -> Vec<Remedy> {
+    steps.iter_mut().skip(1).for_each(|step| step.is_next_step = true);
+    steps
 }
 
 /// A cause whose message is `text` and the names of the tables. `None` without tables.
@@ -185,7 +223,7 @@ mod tests {
 
     fn is_damaged_after(results: Vec<TableReport>) -> bool {
         let last = results.into_iter().fold(None, |before, table| Some(after(before, table, Omissions::default())));
-        reports("lake", &last.unwrap(), true).iter().any(Report::is_damage)
+        reports("lake", &last.unwrap(), TargetKind::ChangeLog).iter().any(Report::is_damage)
     }
 
     #[test]
@@ -209,7 +247,40 @@ mod tests {
 
         let last = after(None, TableReport { repair, ..found(Verdict::Inconclusive) }, Omissions::default());
 
-        assert!(reports("mirror", &last, false)[0].is_damage());
+        assert!(reports("mirror", &last, TargetKind::Mirror)[0].is_damage());
+    }
+
+    #[test]
+    fn the_remedy_corrects_each_table_and_repeats_no_rejected_repair() {
+        let table = |name: &str, kind, repair| TableReport {
+            table: name.to_owned(),
+            source_tables: vec![name.to_owned()],
+            differences: [(kind, 3)].into(),
+            completeness: Completeness::Whole,
+            repair,
+            ..found(Verdict::Different)
+        };
+        let rejected = |excess_deletes| Some(RepairReport { excess_deletes, reason: Some("no".to_owned()), ..RepairReport::default() });
+        let commands = |tables, target| -> Vec<String> {
+            let last = updated(None, &levada_verify::Report { tables, ..Default::default() }, Omissions::default());
+            let remedies = &reports("s", &last, target)[0].diagnostic.remedies;
+            let first = remedies.chunk_by(|_, next| next.is_next_step).next().unwrap();
+            first.iter().map(|remedy| remedy.action.to_string()).collect()
+        };
+
+        let mixed = vec![
+            table("a", Difference::Duplicated, None),
+            table("b", Difference::Extra, rejected(Some(3))),
+            table("c", Difference::Missing, None),
+        ];
+        assert_eq!(
+            commands(mixed, TargetKind::Mirror),
+            ["levada resync SOURCE a", "levada verify s --table b --repair --max-deletes 3", "levada verify s --repair"]
+        );
+        assert_eq!(commands(vec![table("a", Difference::Duplicated, rejected(None))], TargetKind::Other), ["levada verify s"]);
+
+        let many = (0..50).map(|number| table(&format!("t{number}"), Difference::Duplicated, None)).collect();
+        assert_eq!(commands(many, TargetKind::ChangeLog), ["levada resync SOURCE --all"]);
     }
 
     #[test]
@@ -220,7 +291,7 @@ mod tests {
         let mut last = after(None, found(Verdict::Different), whole);
         last = after(Some(last), found(Verdict::Inconclusive), whole);
         last = after(Some(last), other_table, Omissions { tables: true, columns: &[] });
-        assert!(reports("lake", &last, true)[0].is_damage());
+        assert!(reports("lake", &last, TargetKind::ChangeLog)[0].is_damage());
 
         last = after(Some(last), found(Verdict::Equal), whole);
         assert_eq!(last.tables, [("a".to_owned(), Verdict::Equal)].into());
@@ -248,7 +319,7 @@ mod tests {
                 last = Some(after(last, found(*verdict), Omissions { tables: false, columns: &columns }));
             }
 
-            assert_eq!(reports("lake", &last.unwrap(), true).iter().any(Report::is_damage), is_damaged, "{runs:?}");
+            assert_eq!(reports("lake", &last.unwrap(), TargetKind::ChangeLog).iter().any(Report::is_damage), is_damaged, "{runs:?}");
         }
     }
 
@@ -258,7 +329,7 @@ mod tests {
         let note = |text: &str| Diagnostic::note(text).with_kind(NOT_VERIFIED);
         let id = |tables: &[&str]| {
             let tables = tables.iter().map(|table| ((*table).to_owned(), Verdict::Inconclusive)).collect();
-            reports("lake", &LastVerification { tables, ..LastVerification::default() }, true)[0].diagnostic.id()
+            reports("lake", &LastVerification { tables, ..LastVerification::default() }, TargetKind::ChangeLog)[0].diagnostic.id()
         };
 
         assert_eq!(id(&["a"]), note("").with_table("a").id());

@@ -1,12 +1,12 @@
 //! Chooses the recommended action of a problem, and lists the other choices.
 
 use super::{
-    grouping::{Group, for_all_tables},
+    grouping::{Group, MAX_SEPARATE_TABLES, for_all_tables},
     report::{
-        APPLICATION_LATE, APPLICATION_STOPPED, EARLIER_ROWS, FILE_WAITS, LOST_HISTORY, RESTARTED, Report,
+        APPLICATION_LATE, APPLICATION_STOPPED, CONVERTER_MISMATCH, EARLIER_ROWS, FILE_WAITS, LOST_HISTORY, RESTARTED, Report,
         SHARED_FOLDER, TARGET_MISMATCH,
     },
-    steps::{advice, command, dismissal, dismissing, edit, of_remedy, restart},
+    steps::{advice, command, dismissal, dismissing, edit, new_password, of_remedy, restart},
 };
 use crate::v1::Step;
 use levada_connect::{
@@ -26,11 +26,31 @@ fn choices(report: &Report<'_>) -> Vec<Vec<Step>> {
     correcting.map(|remedies| remedies.iter().map(of_remedy).collect()).collect()
 }
 
-/// The gentlest action that works.
+/// The gentlest action that ends all reports of a problem.
 pub(super) fn recommended(group: &Group<'_>) -> Vec<Step> {
-    let lead = group.lead;
-    if let Some(steps) = for_many_tables(group).or_else(|| repair_with_limit(group)) {
+    if let Some(steps) = for_many_tables(group) {
         return steps;
+    }
+
+    // The first steps of all tables precede the second ones, so that a shared step, such as a restart, comes once.
+    let mut steps: Vec<_> = group.parts().flat_map(|part| for_lead(part).into_iter().enumerate()).collect();
+    steps.sort_by_key(|(position, _)| *position);
+
+    let mut seen = BTreeSet::new();
+    let text = |step: &Step| step.command.as_ref().or(step.sql.as_ref()).unwrap_or(&step.instruction).clone();
+    steps.retain(|(position, step)| seen.insert((*position, text(step))));
+    steps.into_iter().map(|(_, step)| step).collect()
+}
+
+/// The action for a group's own report, without the similar ones.
+fn for_lead(group: &Group<'_>) -> Vec<Step> {
+    let lead = group.lead;
+    if let Some(steps) = repair_with_limit(group) {
+        return steps;
+    }
+
+    if lead.is_at_unreadable_record() {
+        return past_unreadable_records(group);
     }
 
     // No command of the node starts an application.
@@ -60,7 +80,7 @@ pub(super) fn recommended(group: &Group<'_>) -> Vec<Step> {
 
     let Some(mut steps) = choices(lead).into_iter().next() else { return without_remedy(lead) };
     if lead.diagnostic.kind == QUERY_CHANGED {
-        let reports = group.reports();
+        let reports = std::iter::once(lead).chain(group.symptoms.iter().copied());
         steps.extend(reports.map(|report| dismissal("Once your queries use them, end the report with", report)));
     }
     steps
@@ -70,8 +90,7 @@ pub(super) fn recommended(group: &Group<'_>) -> Vec<Step> {
 pub(super) fn alternatives(group: &Group<'_>, recommended: &[Step]) -> Vec<Vec<Step>> {
     let mut all: Vec<_> = group.reports().flat_map(choices).collect();
 
-    let dismissible =
-        [group.lead].into_iter().chain(group.similar.iter().copied()).filter(|report| report.is_dismissible);
+    let dismissible = group.leads().filter(|report| report.is_dismissible);
     all.extend(dismissible.map(|report| vec![dismissal("To accept this and hide the report, run", report)]));
 
     if group.lead.is_halt() || group.lead.diagnostic.kind == DiagnosticKind::TABLE_STOPPED {
@@ -90,7 +109,7 @@ pub(super) fn alternatives(group: &Group<'_>, recommended: &[Step]) -> Vec<Vec<S
 
 /// One action in place of those for each table.
 fn for_many_tables(group: &Group<'_>) -> Option<Vec<Step>> {
-    if group.similar.is_empty() {
+    if group.parts().count() <= MAX_SEPARATE_TABLES {
         return None;
     }
 
@@ -102,7 +121,8 @@ fn for_many_tables(group: &Group<'_>) -> Option<Vec<Step>> {
         };
         Some(of_remedy(&Remedy::fix(instruction, fix)))
     };
-    group.lead.diagnostic.remedies.chunk_by(|_, next| next.is_next_step).next()?.iter().map(widened).collect()
+    let steps: Vec<_> = group.lead.first_choice().iter().map(widened).collect::<Option<_>>()?;
+    if steps.is_empty() { None } else { Some(steps) }
 }
 
 /// The repair by key that has stopped at its limit on deletes. The other remedy of that kind changes a key for good.
@@ -111,6 +131,27 @@ fn repair_with_limit(group: &Group<'_>) -> Option<Vec<Step>> {
     let remedy =
         waiting.diagnostic.remedies.iter().find(|remedy| !matches!(remedy.fix, Some(Fix::Configure { .. })))?;
     Some(vec![of_remedy(remedy)])
+}
+
+/// The steps for a sink that has failed in a converter. A restart would fail at the same record.
+fn past_unreadable_records(group: &Group<'_>) -> Vec<Step> {
+    let sink = group.lead;
+    let mismatch = group.symptoms.iter().find(|report| report.kind_name() == CONVERTER_MISMATCH);
+    if let Some(steps) = mismatch.and_then(|report| choices(report).into_iter().next()) {
+        return steps;
+    }
+
+    let circumstances = sink.connector.circumstances;
+    let records = &circumstances.unreadable_records;
+    let mut steps = Vec::new();
+
+    // The worker has compared the converters with those of a source that it knows.
+    if circumstances.sources.is_empty() {
+        let instruction = "If the topic has another format than the sink expects, set the right converter with";
+        steps.extend(records.iter().map(|record| edit(instruction, sink, &record.converter_key)));
+    }
+    steps.extend(records.iter().map(|record| of_remedy(&record.skip(sink.connector.name))));
+    steps
 }
 
 fn without_remedy(report: &Report<'_>) -> Vec<Step> {
@@ -124,13 +165,16 @@ fn without_remedy(report: &Report<'_>) -> Vec<Step> {
             advice("Check that the source runs, and read the application's log.")
         }
         _ if report.kind_name() == RESTARTED => {
-            advice("Fix this error if it persists. The connector retries by itself.")
+            advice("Nothing, unless this recurs. The connector retries by itself.")
         }
         _ if report.kind_name() == LOST_HISTORY => {
             dismissal("Nothing can restore that history. Once its readers know, run", report)
         }
         _ if catalogue::ends(&report.diagnostic).is_stored() => {
             dismissal("Once you have corrected or accepted this, run", report)
+        }
+        _ if report.diagnostic.kind == DiagnosticKind::TABLE_STOPPED => {
+            advice("Correct what the error names. The table then resumes by itself, where it has stopped.")
         }
         Some(_) => advice("Fix this cause. The report then ends by itself."),
         None => advice("Correct this, or dismiss the report if it is intended."),
@@ -142,12 +186,18 @@ fn without_remedy(report: &Report<'_>) -> Vec<Step> {
 fn after_halt(report: &Report<'_>) -> Vec<Step> {
     let circumstances = report.connector.circumstances;
     if let Some(key) = &circumstances.rejected_key {
-        return vec![edit("Put the right password in place of VALUE, and run", report, key)];
+        return vec![new_password(report, key)];
     }
 
     let needs_restart = report.cause == Some(CauseKind::Failed) && !circumstances.is_restarted;
     let mut steps: Vec<_> = report.connector.check_errors.iter().flat_map(|error| for_error(report, error)).collect();
     steps.dedup();
+
+    if steps.is_empty() && circumstances.is_password_rejected {
+        steps.push(advice("Correct the password where the connector gets it, such as in its config provider."));
+    } else if steps.is_empty() && circumstances.is_access_denied {
+        steps.push(advice("Give the connector's account the access that the server has denied."));
+    }
 
     steps.push(match report.cause {
         _ if needs_restart && steps.is_empty() => restart("Fix this error, and then run", report, &["--failed"]),

@@ -2,6 +2,7 @@
 
 use super::{
     actions,
+    combining::combined,
     grouping::{Group, group},
     report::{ConnectorReports, Report},
     wording::consequence,
@@ -28,8 +29,8 @@ fn of_group(group: &Group<'_>) -> Explanation {
     let errors = errors.iter().map(|error| error.summary.as_deref().unwrap_or(&error.message));
 
     // Only its sinks report why a waiting source does not continue by itself.
-    let reasons = group.symptoms.iter().filter(|report| lead.is_halt() && report.diagnostic.kind == NEEDS_RESYNC);
-    let details = group.similar.iter().chain(reasons).map(|report| report.diagnostic.message.as_str()).chain(errors);
+    let reasons = group.all_symptoms().filter(|report| lead.is_halt() && report.diagnostic.kind == NEEDS_RESYNC);
+    let details = group.leads().skip(1).chain(reasons).map(|report| report.diagnostic.message.as_str()).chain(errors);
 
     let named = |report: &Report<'_>| ReportSummary {
         connector: report.connector.name.to_owned(),
@@ -43,6 +44,7 @@ fn of_group(group: &Group<'_>) -> Explanation {
         summary,
         consequence: consequence(lead).to_owned(),
         alternatives: actions::alternatives(group, &action),
+        combined_action: combined(lead, &action),
         action,
         reports: group.reports().map(named).collect(),
     }

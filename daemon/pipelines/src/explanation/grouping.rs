@@ -1,14 +1,15 @@
 //! Decides which reports are one problem.
 
 use super::report::{AWAITING_RESUMPTION, CONVERTER_MISMATCH, RETRYING_REJECTION, Report, SLOT_LOST, SLOT_UNWATCHED};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, ResyncTables, Severity};
+use crate::v1::Level;
+use levada_connector_api::{Action, Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables, Severity};
 use levada_monitor::health::CauseKind;
 use levada_reconciler::is_usual_topic;
 use levada_table_sync::kinds::{NEEDS_RESYNC, NOT_CURRENT, RESYNCHRONIZING, TABLE_CHANGED, TABLE_INCOMPLETE};
 use std::collections::BTreeMap;
 
-/// More tables than this share one command, if there is one for all of them.
-const MAX_SEPARATE_TABLES: usize = 3;
+/// More tables than this are one problem, even if each has a command of its own.
+pub(super) const MAX_SEPARATE_TABLES: usize = 3;
 /// The longest chain from a symptom to its cause (invariant 9).
 const MAX_DEPTH: usize = 4;
 
@@ -17,14 +18,27 @@ pub(super) struct Group<'a> {
     /// The report that names the cause.
     pub lead: &'a Report<'a>,
     /// The same for other tables or tasks.
-    pub similar: Vec<&'a Report<'a>>,
-    /// Those that end together with the others.
+    pub similar: Vec<Group<'a>>,
+    /// Those that end together with `lead`.
     pub symptoms: Vec<&'a Report<'a>>,
 }
 
 impl<'a> Group<'a> {
+    /// This group, and then the similar ones.
+    pub(super) fn parts(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.similar)
+    }
+
+    pub(super) fn leads(&self) -> impl Iterator<Item = &'a Report<'a>> {
+        self.parts().map(|part| part.lead)
+    }
+
+    pub(super) fn all_symptoms(&self) -> impl Iterator<Item = &'a Report<'a>> {
+        self.parts().flat_map(|part| part.symptoms.iter().copied())
+    }
+
     pub(super) fn reports(&self) -> impl Iterator<Item = &'a Report<'a>> {
-        [self.lead].into_iter().chain(self.similar.iter().chain(&self.symptoms).copied())
+        self.leads().chain(self.all_symptoms())
     }
 }
 
@@ -100,6 +114,7 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
 
     match symptom.kind_name() {
         RETRYING_REJECTION | SLOT_UNWATCHED => cause.is_halt(),
+        CONVERTER_MISMATCH => cause.is_at_unreadable_record(),
         SLOT_LOST => cause.kind_name() == AWAITING_RESUMPTION,
         _ if own.kind == DiagnosticKind::TABLE_STOPPED => stops_all_tables(cause),
         _ if own.kind == NOT_CURRENT => cause.is_halt() || other.kind == DiagnosticKind::TABLE_STOPPED,
@@ -125,32 +140,53 @@ fn concerns(report: &Diagnostic, table: &str) -> bool {
     report.table.as_deref() == Some(table) || report.topic.as_ref().is_some_and(|topic| is_usual_topic(topic, table))
 }
 
-/// Groups with the same likeness need the same action.
+/// Groups with the same likeness can share an action.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Likeness<'a> {
     connector: &'a str,
     kind: &'a str,
     is_cause: bool,
     has_failed: bool,
-    commands: Vec<String>,
-    /// Whether the commands replace those for single tables.
-    is_widened: bool,
+    commands: Commands,
 }
 
-fn likeness<'a>(lead: &'a Report<'a>) -> Option<Likeness<'a>> {
-    let remedies = &lead.diagnostic.remedies;
+/// What the recommended remedies of similar reports have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Commands {
+    Same(Vec<String>),
+    /// Each table has its own, of this form.
+    PerTable(Vec<String>),
+}
+
+/// The likeness of the reports that need the very same commands.
+fn by_commands<'a>(lead: &'a Report<'a>) -> Option<Likeness<'a>> {
+    let remedies = lead.first_choice();
     if remedies.is_empty() && !lead.is_halt() && !lead.is_being_repaired() {
         return None;
     }
 
-    let mut commands = Vec::new();
-    let mut is_widened = false;
-    for remedy in remedies.chunk_by(|_, next| next.is_next_step).next().unwrap_or_default() {
-        let widened = remedy.fix.as_ref().and_then(|fix| for_all_tables(lead, fix));
-        is_widened |= widened.is_some();
-        commands.push(widened.map_or_else(|| remedy.action.to_string(), |fix| fix.action().to_string()));
+    Some(likeness(lead, Commands::Same(remedies.iter().map(|remedy| remedy.action.to_string()).collect())))
+}
+
+/// The likeness of the reports that say the same of different tables.
+fn by_table<'a>(lead: &'a Report<'a>) -> Option<Likeness<'a>> {
+    let Diagnostic { kind, table, topic, .. } = &lead.diagnostic;
+    let is_about_table = table.is_some() || topic.is_some();
+
+    // A note is printed without its details, so it would hide the other tables.
+    if !is_about_table || *kind == DiagnosticKind::OTHER || lead.level() == Level::Note {
+        return None;
     }
 
+    let form = |remedy: &Remedy| match (remedy.fix.as_ref().and_then(|fix| for_all_tables(lead, fix)), &remedy.action) {
+        (Some(widened), _) => widened.action().to_string(),
+        (None, Action::Command(words)) => words.get(1).cloned().unwrap_or_default(),
+        (None, Action::Sql(_)) => String::new(),
+    };
+    Some(likeness(lead, Commands::PerTable(lead.first_choice().iter().map(form).collect())))
+}
+
+fn likeness<'a>(lead: &'a Report<'a>, commands: Commands) -> Likeness<'a> {
     let connector = match lead.connector.circumstances.sources.as_slice() {
         _ if lead.cause == Some(CauseKind::ClusterUnavailable) => "",
         // The source's own report ends before its sinks have written the rows that it has read again.
@@ -158,14 +194,13 @@ fn likeness<'a>(lead: &'a Report<'a>) -> Option<Likeness<'a>> {
         _ => lead.connector.name,
     };
 
-    Some(Likeness {
+    Likeness {
         connector,
         kind: lead.kind_name(),
         is_cause: lead.cause.is_some(),
         has_failed: lead.cause == Some(CauseKind::Failed),
         commands,
-        is_widened,
-    })
+    }
 }
 
 /// The fix that does the same for all changed tables. A number of deletes is right for one table only (invariant 15).
@@ -191,19 +226,19 @@ pub(super) fn for_all_tables(report: &Report<'_>, fix: &Fix) -> Option<Fix> {
 
 fn merge_similar(groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
     let mut counts = BTreeMap::<_, usize>::new();
-    for key in groups.iter().filter_map(|group| likeness(group.lead)) {
+    for key in groups.iter().filter_map(|group| by_table(group.lead)) {
         *counts.entry(key).or_default() += 1;
     }
 
     let mut merged: Vec<Group<'_>> = Vec::new();
     let mut positions = BTreeMap::new();
     for group in groups {
-        let key = likeness(group.lead).filter(|key| !key.is_widened || counts[key] > MAX_SEPARATE_TABLES);
+        let of_many_tables = by_table(group.lead).filter(|key| counts[key] > MAX_SEPARATE_TABLES);
+        let key = of_many_tables.or_else(|| by_commands(group.lead));
         let position = key.map_or(merged.len(), |key| *positions.entry(key).or_insert(merged.len()));
 
         if let Some(first) = merged.get_mut(position) {
-            first.similar.push(group.lead);
-            first.symptoms.extend(group.symptoms);
+            first.similar.push(group);
         } else {
             merged.push(group);
         }

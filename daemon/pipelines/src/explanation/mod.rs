@@ -4,6 +4,7 @@
 
 mod actions;
 mod assembly;
+mod combining;
 mod grouping;
 mod report;
 mod steps;

@@ -2,7 +2,7 @@
 
 use crate::v1::{Level, Problem};
 use levada_connect::{catalogue, validate::Finding};
-use levada_connector_api::{Diagnostic, Severity};
+use levada_connector_api::{Diagnostic, Remedy, Severity};
 use levada_monitor::health::{CauseKind, Circumstances};
 use levada_table_sync::kinds::{RESYNCHRONIZING, TABLE_INCOMPLETE};
 
@@ -82,6 +82,16 @@ impl<'a> Report<'a> {
 
         matches!(self.cause, Some(ClusterUnavailable | Failed | Hung | NoProgress | Retrying))
             || self.diagnostic.severity == Severity::Stalled
+    }
+
+    /// Whether it is the failure of a sink whose converter cannot read a record.
+    pub(super) fn is_at_unreadable_record(&self) -> bool {
+        self.cause == Some(CauseKind::Failed) && !self.connector.circumstances.unreadable_records.is_empty()
+    }
+
+    /// The steps of its first remedy.
+    pub(super) fn first_choice(&self) -> &[Remedy] {
+        self.diagnostic.remedies.chunk_by(|_, next| next.is_next_step).next().unwrap_or_default()
     }
 
     /// Whether the worker is already correcting it.

@@ -9,10 +9,18 @@ pub(super) fn advice(sentences: impl Into<String>) -> Step {
     Step { instruction: sentences.into(), ..Step::default() }
 }
 
+/// Adds a command or SQL to a step.
+pub(super) fn running(step: Step, action: Action) -> Step {
+    let text = Some(action.to_string());
+    match action {
+        Action::Sql(_) => Step { sql: text, ..step },
+        Action::Command(words) => Step { command: text, words, ..step },
+    }
+}
+
 /// A `levada` command for the connector of a report.
 pub(super) fn command(instruction: &str, report: &Report<'_>, subcommand: &str, options: &[&str]) -> Step {
-    let action = Action::levada(subcommand, &[report.connector.name], options);
-    Step { command: Some(action.to_string()), ..advice(instruction) }
+    running(advice(instruction), Action::levada(subcommand, &[report.connector.name], options))
 }
 
 pub(super) fn restart(instruction: &str, report: &Report<'_>, options: &[&str]) -> Step {
@@ -26,9 +34,24 @@ pub(super) fn edit(instruction: &str, report: &Report<'_>, key: &str) -> Step {
     Step { operation, ..command(instruction, report, "connectors config", &["--set", &format!("{key}=VALUE")]) }
 }
 
+/// Replaces the password in `key`. A pipeline reads it from a file, which keeps it out of the shell's history.
+pub(super) fn new_password(report: &Report<'_>, key: &str) -> Step {
+    let name = report.connector.name;
+    let circumstances = report.connector.circumstances;
+
+    let action = match circumstances.sources.first() {
+        Some(source) => Action::levada("pipelines edit", &[source], &[&format!("--sink={name}"), "--target-password-file", "FILE"]),
+        None if circumstances.is_source => Action::levada("pipelines edit", &[name], &["--source-password-file", "FILE"]),
+        None => return edit("Put the right password in place of VALUE, and run", report, key),
+    };
+
+    let operation = Some(Operation::Edit(name.to_owned()));
+    running(Step { operation, ..advice("Write the right password to a file, and run") }, action)
+}
+
 pub(super) fn dismissal(instruction: &str, report: &Report<'_>) -> Step {
     let operation = Some(Operation::Dismiss { connector: report.connector.name.to_owned(), id: report.id.clone() });
-    Step { operation, command: Some(dismissing(report).to_string()), ..advice(instruction) }
+    running(Step { operation, ..advice(instruction) }, dismissing(report))
 }
 
 /// The command that dismisses a report.
@@ -45,9 +68,5 @@ pub(super) fn of_remedy(remedy: &Remedy) -> Step {
         fix => Operation::Fix(fix),
     });
 
-    match remedy.fix.as_ref().map_or_else(|| remedy.action.clone(), Fix::short_action) {
-        Action::Sql(sql) => step.sql = Some(sql),
-        action => step.command = Some(action.to_string()),
-    }
-    step
+    running(step, remedy.fix.as_ref().map_or_else(|| remedy.action.clone(), Fix::short_action))
 }

@@ -2,7 +2,7 @@
 
 use super::{ConnectorReports, explain};
 use crate::v1::{Explanation, Problem};
-use levada_connect::validate::Finding;
+use levada_connect::{task::UnreadableRecord, validate::Finding};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use levada_monitor::health::{CauseKind, Circumstances};
 use levada_reconciler::{ChangedTable, OutdatedCopy};
@@ -63,6 +63,10 @@ fn commands(problems: &[Explanation]) -> Vec<&str> {
     problems.iter().flat_map(|problem| &problem.action).filter_map(|step| step.command.as_deref()).collect()
 }
 
+fn combined(problem: &Explanation) -> Vec<&str> {
+    problem.combined_action.iter().filter_map(|step| step.command.as_deref()).collect()
+}
+
 #[test]
 fn a_changed_table_is_one_problem_with_the_gentlest_remedy() {
     let table = ChangedTable { is_repairable_by_key: true, ..ChangedTable::default() };
@@ -103,6 +107,70 @@ fn many_tables_share_a_command_unless_it_lifts_a_limit() {
 
     let unlimited = changed(4, &ChangedTable { max_deletes: Some(u64::MAX), ..held }, "shop");
     assert_eq!(commands(&unlimited)[3], "levada resync shop t3 --max-deletes all");
+    assert_eq!(combined(&unlimited[0]), ["levada resync shop t0 t1 t2 t3 --max-deletes all"]);
+}
+
+#[test]
+fn the_repairs_of_several_sinks_are_one_command() {
+    let table = ChangedTable {
+        table: "t".to_owned(),
+        causes: vec!["it has a mask".to_owned()],
+        outdated_sinks: ["a", "b", "c"].map(str::to_owned).into(),
+        is_repairable_by_key: true,
+        ..ChangedTable::default()
+    };
+    let shop = Connector::new("shop", CauseKind::TableChanged, &ChangedTable::diagnostics("shop", &[table]));
+
+    assert_eq!(combined(&explain(&[shop.reports()])[0]), ["levada verify shop --table t --repair"]);
+}
+
+fn unreadable(topic: &str) -> UnreadableRecord {
+    UnreadableRecord { converter_key: "value.converter".to_owned(), topic: topic.to_owned(), partition: 0, offset: 7 }
+}
+
+#[test]
+fn stray_records_in_many_tables_are_one_problem() {
+    let stopped = |topic: &str| {
+        let report = Diagnostic::degraded(format!("{topic} has stopped")).with_kind(DiagnosticKind::TABLE_STOPPED);
+        report.with_topic(topic).with_remedy(unreadable(topic).skip("lake"))
+    };
+
+    let problems = explain(&[Connector::new("lake", CauseKind::Reported, &["a", "b", "c", "d"].map(stopped)).reports()]);
+
+    assert_eq!(problems.len(), 1);
+    assert_eq!(combined(&problems[0]), ["levada offsets set lake a/0=8 b/0=8 c/0=8 d/0=8 --stop"]);
+    assert!(problems[0].action.iter().all(|step| step.operation.is_none()));
+}
+
+#[test]
+fn a_sink_that_has_failed_in_a_converter_is_not_merely_restarted() {
+    let mut sink = Connector::new("copy", CauseKind::Failed, &[Diagnostic::degraded("no JSON")]);
+    sink.circumstances.unreadable_records.push(unreadable("a"));
+    let skip = "levada offsets set copy a/0=8 --stop";
+    assert_eq!(commands(&explain(&[sink.reports()])), ["levada connectors config copy --set value.converter=VALUE", skip]);
+
+    sink.circumstances.sources.push("shop".to_owned());
+    assert_eq!(commands(&explain(&[sink.reports()])), [skip]);
+
+    let mismatch = Diagnostic::note("other converters")
+        .with_kind(DiagnosticKind::new("converter_mismatch", Impact::WrongData))
+        .with_remedy(Remedy::set("Run", "copy", &[("value.converter", "AvroConverter")]));
+    sink.problems.push(Problem::from(&mismatch));
+    assert_eq!(commands(&explain(&[sink.reports()])), ["levada connectors config copy --set value.converter=AvroConverter"]);
+}
+
+#[test]
+fn the_password_of_a_pipeline_stays_off_the_command_line() {
+    let mut connector = Connector::new("x", CauseKind::Failed, &[Diagnostic::degraded("wrong password")]);
+    connector.circumstances.is_password_rejected = true;
+    assert!(explain(&[connector.reports()])[0].action[0].instruction.contains("config provider"));
+
+    connector.circumstances.rejected_key = Some("database.password".to_owned());
+    connector.circumstances.is_source = true;
+    assert_eq!(commands(&explain(&[connector.reports()])), ["levada pipelines edit x --source-password-file FILE"]);
+
+    connector.circumstances.sources.push("shop".to_owned());
+    assert_eq!(commands(&explain(&[connector.reports()])), ["levada pipelines edit shop --sink=x --target-password-file FILE"]);
 }
 
 #[test]
@@ -117,8 +185,8 @@ fn the_action_for_changed_tables_confirms_no_held_one() {
 
     let problems = explain(&[Connector::new("shop", CauseKind::TableChanged, &reports).reports()]);
 
-    assert_eq!(problems.len(), 5);
-    assert_eq!(commands(&problems)[1], "levada resync shop t1");
+    assert_eq!(problems.len(), 2);
+    assert_eq!(combined(&problems[1]), ["levada resync shop t1 t2 t3 t4"]);
 }
 
 #[test]

@@ -131,8 +131,11 @@ impl Plan {
                 continue;
             }
 
-            let noun = if item.kind == ObjectKind::Slot { "replication slot" } else { "publication" };
-            item.report = Diagnostic::note(format!("{noun} {}", item.name));
+            // A plan does not ask the server, which may be down.
+            item.report = Diagnostic::note(match object.kind {
+                ServerObjectKind::Slot => format!("replication slot {}", item.name),
+                ServerObjectKind::Publication => format!("publication {}, if the source's role owns it", item.name),
+            });
             self.removes.push(item);
             self.droppable.push(object.clone());
         }

@@ -20,6 +20,9 @@ pub struct Explanation {
     pub consequence: String,
     /// The steps of the recommended action.
     pub action: Vec<Step>,
+    /// The same action with one command for several tables or sinks, and without operations. Empty if it has no such form.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub combined_action: Vec<Step>,
     /// The other choices, each with its steps.
     pub alternatives: Vec<Vec<Step>>,
     /// The reports that it stands for.
@@ -60,6 +63,9 @@ pub struct Step {
     pub instruction: String,
     /// A command, quoted for a shell.
     pub command: Option<String>,
+    /// The words of that command, without quotes.
+    #[serde(skip)]
+    pub words: Vec<String>,
     /// SQL to run.
     pub sql: Option<String>,
     /// A side effect.

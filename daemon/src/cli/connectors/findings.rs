@@ -8,6 +8,7 @@ use crate::cli::{
 use clap::Args;
 use clap_complete::ArgValueCandidates;
 use levada_connect::validate::needs_attention;
+use levada_connector_api::Diagnostic;
 use levada_rest::v1::{ConnectorSummary, Problem};
 use reqwest::Method;
 
@@ -40,11 +41,22 @@ pub(super) async fn dismiss(rest: &Rest, DismissArgs { name, ids, undo }: &Dismi
 pub(super) async fn warn(rest: &Rest, names: Vec<&str>) {
     let response = rest.get(&["v1", "connectors"]).await.unwrap_or_default();
     for ConnectorSummary { name, problems, .. } in decode::<Vec<_>>(&response).unwrap_or_default() {
-        for Problem { text, diagnostic, .. } in problems.iter().filter(|problem| needs_attention(&problem.diagnostic)) {
+        for Problem { diagnostic, .. } in problems.iter().filter(|problem| needs_attention(&problem.diagnostic)) {
             if diagnostic.occurrence.iter().chain([&name]).any(|related| names.contains(&related.as_str())) {
                 let owner = if names == [name.as_str()] { String::new() } else { format!("{name}: ") };
-                say(&clean(&format!("{owner}finding: {text}")));
+                say(&clean(&format!("{owner}finding: {}", with_short_commands(diagnostic))));
             }
         }
     }
+}
+
+/// A node writes the commands that earlier CLIs accept too, with a number in place of `--max-deletes all`.
+fn with_short_commands(report: &Diagnostic) -> Diagnostic {
+    let mut report = report.clone();
+    for remedy in &mut report.remedies {
+        if let Some(fix) = &remedy.fix {
+            remedy.action = fix.short_action();
+        }
+    }
+    report
 }

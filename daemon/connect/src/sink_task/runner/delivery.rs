@@ -12,10 +12,10 @@ use crate::{
         requests::Changes,
         unrecoverable,
     },
-    task::{MIN_OVERLAP, MIN_RETRY_DELAY, TaskFailure, TaskMetrics},
+    task::{MIN_OVERLAP, MIN_RETRY_DELAY, Stage, TaskFailure, TaskMetrics, UnreadableRecord},
 };
 use levada_bus::PartitionRecords;
-use levada_connector_api::{ConnectorError, ErrorKind, SinkTaskContext, TopicPartition};
+use levada_connector_api::{ConnectorError, ErrorKind, TopicPartition};
 use levada_env::Instant;
 use std::time::Duration;
 
@@ -174,10 +174,9 @@ impl Runner {
             Ok(true) => next_offset,
             Ok(false) => return Ok(false),
             Err(Unconverted::Broken(failure)) => return Err(failure),
-            Err(Unconverted::Rejected { offset, error }) => {
-                let stopped = self.context.stop_table(&partition, offset, error);
-                let position = format!("topic {}, partition {}, offset {offset}", partition.topic, partition.partition);
-                stopped.map_err(|error| TaskFailure::tolerance_exceeded(&error, &position))?;
+            Err(Unconverted::Rejected { offset, stage, error }) => {
+                let stopped = self.context.stop_table_at(stage, &partition, offset, error);
+                stopped.map_err(|error| failure_at(stage, &partition, offset, &error))?;
                 offset
             }
         };
@@ -314,6 +313,17 @@ impl Runner {
             .call("open", |task| task.open(&reopened, &owned))
             .map_err(|error| TaskFailure::call("open", &error))?;
         self.apply_requests()
+    }
+}
+
+/// The failure of a task that may neither skip a record nor stop its table.
+fn failure_at(stage: Stage, partition: &TopicPartition, offset: i64, error: &ConnectorError) -> TaskFailure {
+    let position = format!("topic {}, partition {}, offset {offset}", partition.topic, partition.partition);
+    let failure = TaskFailure::tolerance_exceeded(error, &position);
+
+    match UnreadableRecord::at(stage, partition, offset) {
+        Some(record) if error.kind == ErrorKind::Data => failure.at_record(&record),
+        _ => failure,
     }
 }
 

@@ -5,7 +5,7 @@ use super::*;
 use crate::{
     facts::ConnectorFacts,
     health::{Health, HealthState},
-    monitor::verdicts::Omissions,
+    monitor::verdicts::{Omissions, TargetKind},
 };
 use levada_bus::{GroupPosition, LostRecords};
 use levada_connect::{
@@ -218,7 +218,7 @@ fn every_reader_shows_each_kind_of_damage_in_each_kind_of_target() {
         let sink = || Evidence {
             name: "lake",
             status: Some(&running),
-            is_change_log: target != Target::Mirror,
+            target: if target == Target::Mirror { TargetKind::Mirror } else { TargetKind::ChangeLog },
             dismissals: &dismissals,
             ..Evidence::default()
         };
@@ -278,7 +278,7 @@ fn files_that_a_loader_has_moved_are_no_damage() {
     let moved = TableReport { completeness: Completeness::LacksFiles, ..differing(Difference::Missing) };
     let verification = Some(verification(Target::Files, &moved));
 
-    let evidence = Evidence { status: Some(&running), is_change_log: true, verification, ..Evidence::default() };
+    let evidence = Evidence { status: Some(&running), target: TargetKind::ChangeLog, verification, ..Evidence::default() };
 
     assert_eq!(read(Target::Files, evidence), expected(TableCondition::Damaged, &[]));
 }
