@@ -172,8 +172,14 @@ impl Lane {
         let took = started.elapsed();
         let pause = if took >= SLOW_FAILURE { (took * 3).min(MAX_PAUSE) } else { Duration::ZERO };
         let retry_at = Instant::now() + BACKOFF.delay(failures).min(keys.commit_interval).max(pause);
-        self.outage =
-            Some(Outage { kind: error.kind, message, rejection, is_gone, failures: failures.saturating_add(1), retry_at });
+        self.outage = Some(Outage {
+            kind: error.kind,
+            message,
+            rejection,
+            is_gone,
+            failures: failures.saturating_add(1),
+            retry_at,
+        });
         self.skip_superseded();
     }
 

@@ -14,8 +14,8 @@ use crate::{
     watch::Watch,
 };
 use levada_connector_api::{
-    Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Fix, Remedy, Gauge, ItemProgress,
-    Progress, Projection, Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TaskState, TopicPartition,
+    Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Fix, Gauge, ItemProgress,
+    Progress, Projection, Remedy, Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TaskState, TopicPartition,
     block::{RecordRef, SinkBlock},
 };
 use levada_connector_support::problems::Problems;
@@ -609,7 +609,8 @@ impl Running {
             }
             let report = if outage.is_gone {
                 let restart = Fix::Restart { connector: self.services.context.connector().to_owned() };
-                let remedy = Remedy::fix("Unless you put the table back, have all its rows written again with", restart);
+                let remedy =
+                    Remedy::fix("Unless you put the table back, have all its rows written again with", restart);
                 Diagnostic::degraded(message.as_str()).with_remedy(remedy)
             } else if is_total {
                 Diagnostic::stalled(format!("a commit is retried: {message}"))

@@ -162,7 +162,14 @@ fn render(status: &ClusterStatus) -> String {
             let name = format!("{}-{}", partition.topic, partition.partition);
             let leader = partition.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
             let lag: Vec<_> = partition.lag.iter().map(|(node, records)| format!("node {node}: {records}")).collect();
-            [name, standard_term(&partition.lack).to_owned(), leader, list(&partition.replicas), list(&partition.in_sync), lag.join(", ")]
+            [
+                name,
+                standard_term(&partition.lack).to_owned(),
+                leader,
+                list(&partition.replicas),
+                list(&partition.in_sync),
+                lag.join(", "),
+            ]
         }));
         table(&mut text, &rows);
     }

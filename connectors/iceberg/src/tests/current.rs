@@ -6,6 +6,7 @@ use levada_connector_api::{
     Schema, SchemaType, SinkConnector, SinkRecord, Value,
     testkit::{GroupOffsets, SinkRun, record},
 };
+use levada_iceberg::catalog::Catalog;
 use std::sync::Arc;
 
 const UPSERT: &str = "iceberg.tables.upsert-mode-enabled";

@@ -149,7 +149,13 @@ impl Context {
     }
 
     /// Stops a table before the record that has failed in `stage`, or returns the error if the task has to fail.
-    pub(super) fn stop_table_at(&self, stage: Stage, partition: &TopicPartition, offset: i64, error: ConnectorError) -> Result<()> {
+    pub(super) fn stop_table_at(
+        &self,
+        stage: Stage,
+        partition: &TopicPartition,
+        offset: i64,
+        error: ConnectorError,
+    ) -> Result<()> {
         if !self.reports.stops_tables {
             return Err(error);
         }

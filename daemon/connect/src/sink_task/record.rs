@@ -326,7 +326,11 @@ fn give_up(
         let error = ConnectorError { message: error.message + part, ..error };
 
         let source = if matches!(stage, Stage::Transformation) { event_source(spec, position) } else { None };
-        return Err(Unconverted::Rejected { offset: position.offset, stage, error: with_table(error, source.as_ref()) });
+        return Err(Unconverted::Rejected {
+            offset: position.offset,
+            stage,
+            error: with_table(error, source.as_ref()),
+        });
     }
 
     match (position.original, &mut *position.dead_letters.lock()) {

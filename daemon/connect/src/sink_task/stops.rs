@@ -135,10 +135,7 @@ impl Stops {
         let is_outage = self.stopped.len() >= self.assigned && self.has_retries();
         let severity = if is_outage { Severity::Stalled } else { Severity::Degraded };
 
-        self.stopped
-            .iter()
-            .map(|(partition, stop)| stop.diagnostic(sink, partition).with_severity(severity))
-            .collect()
+        self.stopped.iter().map(|(partition, stop)| stop.diagnostic(sink, partition).with_severity(severity)).collect()
     }
 }
 
@@ -169,10 +166,13 @@ impl Stop {
         }
 
         if self.stage == Stage::Transformation {
-            let instruction = "Change the transform, or give it a predicate that leaves out this table. To see its keys, run";
+            let instruction =
+                "Change the transform, or give it a predicate that leaves out this table. To see its keys, run";
             return Remedy::levada(instruction, "connectors config", &[sink], &[]);
         }
-        restart("Change the sink's configuration so that it takes this record. If you correct the target instead, then run")
+        restart(
+            "Change the sink's configuration so that it takes this record. If you correct the target instead, then run",
+        )
     }
 }
 

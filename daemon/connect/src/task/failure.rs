@@ -209,7 +209,12 @@ mod tests {
 
     #[test]
     fn an_unreadable_record_is_decoded_and_stays_out_of_the_summary() {
-        let record = UnreadableRecord { converter_key: "key.converter".to_owned(), topic: "a.b".to_owned(), partition: 2, offset: 7 };
+        let record = UnreadableRecord {
+            converter_key: "key.converter".to_owned(),
+            topic: "a.b".to_owned(),
+            partition: 2,
+            offset: 7,
+        };
         let failure = TaskFailure::tolerance_exceeded(&ConnectorError::data("no JSON"), "here");
         assert_eq!(UnreadableRecord::of_trace(&failure.trace), None);
 

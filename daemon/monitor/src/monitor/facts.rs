@@ -1,6 +1,6 @@
 //! Gathers the evidence about a connector from the tasks of this worker, the notes of the others, and the stores.
 
-use super::{verdicts::TargetKind, evidence::Evidence, state::Monitor};
+use super::{evidence::Evidence, state::Monitor, verdicts::TargetKind};
 use crate::facts::RunState;
 use levada_connect::{
     cause::CauseKind,

@@ -181,7 +181,10 @@ fn difference(sink: &str, last: &LastVerification, tables: &[&String], target: T
 fn resyncs(instruction: &str, last: &LastVerification, tables: &[&String]) -> Vec<Remedy> {
     let sources: Vec<_> = tables.iter().filter_map(|name| last.sources.get(*name)).flatten().collect();
     if sources.len() > COMMANDED_TABLES {
-        return vec![Remedy::fix(instruction, Fix::Resync { source: None, tables: ResyncTables::All, max_deletes: None })];
+        return vec![Remedy::fix(
+            instruction,
+            Fix::Resync { source: None, tables: ResyncTables::All, max_deletes: None },
+        )];
     }
 
     as_one_choice(sources.into_iter().map(|table| resync_remedy(instruction, None, table, None)).collect())
@@ -260,7 +263,9 @@ mod tests {
             repair,
             ..found(Verdict::Different)
         };
-        let rejected = |excess_deletes| Some(RepairReport { excess_deletes, reason: Some("no".to_owned()), ..RepairReport::default() });
+        let rejected = |excess_deletes| {
+            Some(RepairReport { excess_deletes, reason: Some("no".to_owned()), ..RepairReport::default() })
+        };
         let commands = |tables, target| -> Vec<String> {
             let last = updated(None, &levada_verify::Report { tables, ..Default::default() }, Omissions::default());
             let remedies = &reports("s", &last, target)[0].diagnostic.remedies;
@@ -275,9 +280,16 @@ mod tests {
         ];
         assert_eq!(
             commands(mixed, TargetKind::Mirror),
-            ["levada resync SOURCE a", "levada verify s --table b --repair --max-deletes 3", "levada verify s --repair"]
+            [
+                "levada resync SOURCE a",
+                "levada verify s --table b --repair --max-deletes 3",
+                "levada verify s --repair"
+            ]
         );
-        assert_eq!(commands(vec![table("a", Difference::Duplicated, rejected(None))], TargetKind::Other), ["levada verify s"]);
+        assert_eq!(
+            commands(vec![table("a", Difference::Duplicated, rejected(None))], TargetKind::Other),
+            ["levada verify s"]
+        );
 
         let many = (0..50).map(|number| table(&format!("t{number}"), Difference::Duplicated, None)).collect();
         assert_eq!(commands(many, TargetKind::ChangeLog), ["levada resync SOURCE --all"]);
@@ -319,7 +331,11 @@ mod tests {
                 last = Some(after(last, found(*verdict), Omissions { tables: false, columns: &columns }));
             }
 
-            assert_eq!(reports("lake", &last.unwrap(), TargetKind::ChangeLog).iter().any(Report::is_damage), is_damaged, "{runs:?}");
+            assert_eq!(
+                reports("lake", &last.unwrap(), TargetKind::ChangeLog).iter().any(Report::is_damage),
+                is_damaged,
+                "{runs:?}"
+            );
         }
     }
 
@@ -329,7 +345,9 @@ mod tests {
         let note = |text: &str| Diagnostic::note(text).with_kind(NOT_VERIFIED);
         let id = |tables: &[&str]| {
             let tables = tables.iter().map(|table| ((*table).to_owned(), Verdict::Inconclusive)).collect();
-            reports("lake", &LastVerification { tables, ..LastVerification::default() }, TargetKind::ChangeLog)[0].diagnostic.id()
+            reports("lake", &LastVerification { tables, ..LastVerification::default() }, TargetKind::ChangeLog)[0]
+                .diagnostic
+                .id()
         };
 
         assert_eq!(id(&["a"]), note("").with_table("a").id());

@@ -3,8 +3,8 @@
 use super::{
     grouping::{Group, MAX_SEPARATE_TABLES, for_all_tables},
     report::{
-        APPLICATION_LATE, APPLICATION_STOPPED, CONVERTER_MISMATCH, EARLIER_ROWS, FILE_WAITS, LOST_HISTORY, RESTARTED, Report,
-        SHARED_FOLDER, TARGET_MISMATCH,
+        APPLICATION_LATE, APPLICATION_STOPPED, CONVERTER_MISMATCH, EARLIER_ROWS, FILE_WAITS, LOST_HISTORY, RESTARTED,
+        Report, SHARED_FOLDER, TARGET_MISMATCH,
     },
     steps::{advice, command, dismissal, dismissing, edit, new_password, of_remedy, restart},
 };
@@ -164,9 +164,7 @@ fn without_remedy(report: &Report<'_>) -> Vec<Step> {
         _ if report.kind_name() == APPLICATION_LATE => {
             advice("Check that the source runs, and read the application's log.")
         }
-        _ if report.kind_name() == RESTARTED => {
-            advice("Nothing, unless this recurs. The connector retries by itself.")
-        }
+        _ if report.kind_name() == RESTARTED => advice("Nothing, unless this recurs. The connector retries by itself."),
         _ if report.kind_name() == LOST_HISTORY => {
             dismissal("Nothing can restore that history. Once its readers know, run", report)
         }

@@ -53,10 +53,14 @@ fn split_at_item(step: &Step) -> Option<[&[String]; 3]> {
 }
 
 fn differ_only_in_item(one: &Step, other: &Step) -> bool {
-    let Some(([before, _, after], [other_before, _, other_after])) = split_at_item(one).zip(split_at_item(other)) else {
+    let Some(([before, _, after], [other_before, _, other_after])) = split_at_item(one).zip(split_at_item(other))
+    else {
         return false;
     };
-    before == other_before && after == other_after && one.instruction == other.instruction && one.caution == other.caution
+    before == other_before
+        && after == other_after
+        && one.instruction == other.instruction
+        && one.caution == other.caution
 }
 
 fn for_all_items(run: &[Step]) -> Step {

@@ -181,7 +181,7 @@ fn by_table<'a>(lead: &'a Report<'a>) -> Option<Likeness<'a>> {
     let form = |remedy: &Remedy| match (remedy.fix.as_ref().and_then(|fix| for_all_tables(lead, fix)), &remedy.action) {
         (Some(widened), _) => widened.action().to_string(),
         (None, Action::Command(words)) => words.get(1).cloned().unwrap_or_default(),
-        (None, Action::Sql(_)) => String::new(),
+        (None, _) => String::new(),
     };
     Some(likeness(lead, Commands::PerTable(lead.first_choice().iter().map(form).collect())))
 }

@@ -15,6 +15,7 @@ pub(super) fn running(step: Step, action: Action) -> Step {
     match action {
         Action::Sql(_) => Step { sql: text, ..step },
         Action::Command(words) => Step { command: text, words, ..step },
+        _ => Step { command: text, ..step },
     }
 }
 
@@ -40,8 +41,12 @@ pub(super) fn new_password(report: &Report<'_>, key: &str) -> Step {
     let circumstances = report.connector.circumstances;
 
     let action = match circumstances.sources.first() {
-        Some(source) => Action::levada("pipelines edit", &[source], &[&format!("--sink={name}"), "--target-password-file", "FILE"]),
-        None if circumstances.is_source => Action::levada("pipelines edit", &[name], &["--source-password-file", "FILE"]),
+        Some(source) => {
+            Action::levada("pipelines edit", &[source], &[&format!("--sink={name}"), "--target-password-file", "FILE"])
+        }
+        None if circumstances.is_source => {
+            Action::levada("pipelines edit", &[name], &["--source-password-file", "FILE"])
+        }
         None => return edit("Put the right password in place of VALUE, and run", report, key),
     };
 

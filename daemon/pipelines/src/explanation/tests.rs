@@ -135,7 +135,8 @@ fn stray_records_in_many_tables_are_one_problem() {
         report.with_topic(topic).with_remedy(unreadable(topic).skip("lake"))
     };
 
-    let problems = explain(&[Connector::new("lake", CauseKind::Reported, &["a", "b", "c", "d"].map(stopped)).reports()]);
+    let problems =
+        explain(&[Connector::new("lake", CauseKind::Reported, &["a", "b", "c", "d"].map(stopped)).reports()]);
 
     assert_eq!(problems.len(), 1);
     assert_eq!(combined(&problems[0]), ["levada offsets set lake a/0=8 b/0=8 c/0=8 d/0=8 --stop"]);
@@ -147,7 +148,10 @@ fn a_sink_that_has_failed_in_a_converter_is_not_merely_restarted() {
     let mut sink = Connector::new("copy", CauseKind::Failed, &[Diagnostic::degraded("no JSON")]);
     sink.circumstances.unreadable_records.push(unreadable("a"));
     let skip = "levada offsets set copy a/0=8 --stop";
-    assert_eq!(commands(&explain(&[sink.reports()])), ["levada connectors config copy --set value.converter=VALUE", skip]);
+    assert_eq!(
+        commands(&explain(&[sink.reports()])),
+        ["levada connectors config copy --set value.converter=VALUE", skip]
+    );
 
     sink.circumstances.sources.push("shop".to_owned());
     assert_eq!(commands(&explain(&[sink.reports()])), [skip]);
@@ -156,7 +160,10 @@ fn a_sink_that_has_failed_in_a_converter_is_not_merely_restarted() {
         .with_kind(DiagnosticKind::new("converter_mismatch", Impact::WrongData))
         .with_remedy(Remedy::set("Run", "copy", &[("value.converter", "AvroConverter")]));
     sink.problems.push(Problem::from(&mismatch));
-    assert_eq!(commands(&explain(&[sink.reports()])), ["levada connectors config copy --set value.converter=AvroConverter"]);
+    assert_eq!(
+        commands(&explain(&[sink.reports()])),
+        ["levada connectors config copy --set value.converter=AvroConverter"]
+    );
 }
 
 #[test]
@@ -170,7 +177,10 @@ fn the_password_of_a_pipeline_stays_off_the_command_line() {
     assert_eq!(commands(&explain(&[connector.reports()])), ["levada pipelines edit x --source-password-file FILE"]);
 
     connector.circumstances.sources.push("shop".to_owned());
-    assert_eq!(commands(&explain(&[connector.reports()])), ["levada pipelines edit shop --sink=x --target-password-file FILE"]);
+    assert_eq!(
+        commands(&explain(&[connector.reports()])),
+        ["levada pipelines edit shop --sink=x --target-password-file FILE"]
+    );
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::{
     task::{MIN_OVERLAP, MIN_RETRY_DELAY, Stage, TaskFailure, TaskMetrics, UnreadableRecord},
 };
 use levada_bus::PartitionRecords;
-use levada_connector_api::{ConnectorError, ErrorKind, TopicPartition};
+use levada_connector_api::{ConnectorError, ErrorKind, SinkTaskContext, TopicPartition};
 use levada_env::Instant;
 use std::time::Duration;
 

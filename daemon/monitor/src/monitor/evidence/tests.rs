@@ -278,7 +278,8 @@ fn files_that_a_loader_has_moved_are_no_damage() {
     let moved = TableReport { completeness: Completeness::LacksFiles, ..differing(Difference::Missing) };
     let verification = Some(verification(Target::Files, &moved));
 
-    let evidence = Evidence { status: Some(&running), target: TargetKind::ChangeLog, verification, ..Evidence::default() };
+    let evidence =
+        Evidence { status: Some(&running), target: TargetKind::ChangeLog, verification, ..Evidence::default() };
 
     assert_eq!(read(Target::Files, evidence), expected(TableCondition::Damaged, &[]));
 }
