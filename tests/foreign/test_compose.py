@@ -112,8 +112,7 @@ def test_single_node_runs_the_pipeline_and_resumes_on_a_new_address(network, tmp
     log = project["levada"].log_path.read_text()
     assert "updated the connector" not in log
     assert "earlier release" not in log
-    # Every first start announces its new cluster, in case that a volume is not mounted.
-    assert [line for line in log.splitlines() if " WARN " in line and "a new cluster was created" not in line] == []
+    assert [line for line in log.splitlines() if " WARN " in line] == []
 
 
 @pytest.mark.long

@@ -105,10 +105,12 @@ pub(super) fn open_dir(
         // A node that joins a cluster is expected to be empty.
         return Ok(OpenedDir { lock, directory_id, is_new: false });
     }
-    tracing::warn!(
+
+    // Every first start comes here, so this is no warning.
+    tracing::info!(
         path = %path.display(), cluster_id = cluster_id.as_deref().unwrap_or_default(),
-        "there was no data here, and a new cluster was created. If there should be data: stop Levada before \
-         clients write, and check that the volume is mounted; node.require.data=true prevents a start without data"
+        "a new cluster was created. If this directory should have had data, stop Levada before clients write, and \
+         check that the volume is mounted; node.require.data=true prevents a start without data"
     );
     Ok(OpenedDir { lock, directory_id, is_new: true })
 }

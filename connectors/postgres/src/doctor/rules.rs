@@ -514,6 +514,11 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let published = others.iter().filter(|one| facts.published.contains(&one.table));
     findings.warn_of_each("publication.name", published.map(|one| one.blocked(publication)));
     if config.enrolls_tables() {
+        // A table that the source cannot unpublish stays captured, and rejects its writes.
+        let is_stuck = |one: &&Unwritable| facts.published.contains(&one.table) && !facts.access.may_remove(&one.table);
+        let (stuck, own): (Vec<_>, Vec<_>) = own.into_iter().partition(is_stuck);
+        findings.warn_of_each(key, stuck.iter().map(|one| one.blocked(publication)));
+
         let withheld = |parts: &[&Unwritable]| {
             let adds = facts.publication.is_some() && !facts.published.contains(&parts[0].table);
             facts.access.withheld(config, parts, adds)

@@ -1,7 +1,7 @@
 //! Chooses the recommended action of a problem, and lists the other choices.
 
 use super::{
-    grouping::{Group, MAX_SEPARATE_TABLES, for_all_tables},
+    grouping::{Group, for_all_tables},
     report::{
         APPLICATION_LATE, APPLICATION_STOPPED, CONVERTER_MISMATCH, EARLIER_ROWS, FILE_WAITS, LOST_HISTORY, RESTARTED,
         Report, SHARED_FOLDER, TARGET_MISMATCH,
@@ -18,6 +18,9 @@ use levada_connector_api::{Action, DiagnosticKind, Fix, Remedy};
 use levada_monitor::health::CauseKind;
 use levada_table_sync::kinds::{NEEDS_RESYNC, QUERY_CHANGED};
 use std::collections::BTreeSet;
+
+/// More tables than this get the command for all of them, if there is one.
+const MAX_SEPARATE_TABLES: usize = 3;
 
 /// The choices in a report's remedies, each with its steps. A dismissal corrects nothing, so it is not among them.
 fn choices(report: &Report<'_>) -> Vec<Vec<Step>> {

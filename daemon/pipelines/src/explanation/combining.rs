@@ -69,6 +69,6 @@ fn for_all_items(run: &[Step]) -> Step {
 
     let items = run.iter().filter_map(split_at_item).flat_map(|[_, item, _]| item);
     let words = before.iter().chain(items).chain(after).cloned().collect();
-    let instruction = format!("This applies to each of them. {}", first.instruction);
+    let instruction = format!("For each of these: {}", first.instruction);
     running(Step { caution: first.caution.clone(), ..advice(instruction) }, Action::Command(words))
 }

@@ -8,8 +8,6 @@ use levada_reconciler::is_usual_topic;
 use levada_table_sync::kinds::{NEEDS_RESYNC, NOT_CURRENT, RESYNCHRONIZING, TABLE_CHANGED, TABLE_INCOMPLETE};
 use std::collections::BTreeMap;
 
-/// More tables than this are one problem, even if each has a command of its own.
-pub(super) const MAX_SEPARATE_TABLES: usize = 3;
 /// The longest chain from a symptom to its cause (invariant 9).
 const MAX_DEPTH: usize = 4;
 
@@ -225,16 +223,10 @@ pub(super) fn for_all_tables(report: &Report<'_>, fix: &Fix) -> Option<Fix> {
 }
 
 fn merge_similar(groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
-    let mut counts = BTreeMap::<_, usize>::new();
-    for key in groups.iter().filter_map(|group| by_table(group.lead)) {
-        *counts.entry(key).or_default() += 1;
-    }
-
     let mut merged: Vec<Group<'_>> = Vec::new();
     let mut positions = BTreeMap::new();
     for group in groups {
-        let of_many_tables = by_table(group.lead).filter(|key| counts[key] > MAX_SEPARATE_TABLES);
-        let key = of_many_tables.or_else(|| by_commands(group.lead));
+        let key = by_table(group.lead).or_else(|| by_commands(group.lead));
         let position = key.map_or(merged.len(), |key| *positions.entry(key).or_insert(merged.len()));
 
         if let Some(first) = merged.get_mut(position) {

@@ -103,6 +103,7 @@ fn the_sinks_that_one_source_refills_have_one_problem() {
 fn many_tables_share_a_command_unless_it_lifts_a_limit() {
     let held = ChangedTable { needs_confirmation: true, ..ChangedTable::default() };
     assert_eq!(commands(&changed(2, &held, "shop")), ["levada resync shop t0", "levada resync shop t1"]);
+    assert_eq!(combined(&changed(2, &held, "shop")[0]), ["levada resync shop t0 t1"]);
     assert_eq!(commands(&changed(4, &held, "shop")), ["levada resync shop"]);
 
     let unlimited = changed(4, &ChangedTable { max_deletes: Some(u64::MAX), ..held }, "shop");

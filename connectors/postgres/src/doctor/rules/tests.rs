@@ -60,6 +60,25 @@ fn a_correct_setup_has_no_findings() {
 }
 
 #[test]
+fn a_table_that_the_role_cannot_unpublish_stays_captured() {
+    for (is_foreign, kind) in [(true, "writes_blocked"), (false, "table_not_captured")] {
+        let mut facts = sound();
+        facts.access.is_foreign = is_foreign;
+        facts.published.insert(facts.tables[0].id.clone());
+        facts.unwritable.push(keyless(&facts.tables[0]));
+
+        let mut findings = Findings::default();
+        identities(
+            &config(&[("preset", "changes"), ("publication.autocreate.mode", "filtered")]),
+            &facts,
+            &mut findings,
+        );
+
+        assert_eq!(findings.0.iter().map(|one| one.diagnostic.kind.name()).collect::<Vec<_>>(), [kind]);
+    }
+}
+
+#[test]
 fn everything_is_found_at_once() {
     let mut facts = Facts {
         wal_level: "replica".to_owned(),
