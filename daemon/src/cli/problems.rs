@@ -12,7 +12,7 @@ pub(super) fn titled(title: &str, lines: impl IntoIterator<Item = String>) -> Ve
     lines.into_iter().enumerate().map(line).collect()
 }
 
-/// The lines of one problem. With `shows_all`, they include its other choices and its reports.
+/// The lines of one problem. With `shows_all`, they include each table's own command, the other choices and the reports.
 pub(super) fn lines(problem: &Explanation, shows_all: bool) -> Vec<String> {
     let connectors = problem.connectors.join(", ");
     let is_note = problem.level == Level::Note;
@@ -31,7 +31,8 @@ pub(super) fn lines(problem: &Explanation, shows_all: bool) -> Vec<String> {
     lines.extend(titled("What happened:", happened));
     lines.extend(titled("Your data:", [problem.consequence.clone()]));
 
-    let action = if problem.combined_action.is_empty() { &problem.action } else { &problem.combined_action };
+    let is_combined = !shows_all && !problem.combined_action.is_empty();
+    let action = if is_combined { &problem.combined_action } else { &problem.action };
     lines.extend(titled("What to do:", action.iter().flat_map(step_lines)));
 
     if shows_all {

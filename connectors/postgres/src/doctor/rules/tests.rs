@@ -67,9 +67,9 @@ fn a_table_that_the_role_cannot_unpublish_stays_captured() {
         facts.published.insert(facts.tables[0].id.clone());
         facts.unwritable.push(keyless(&facts.tables[0]));
 
-        let mut findings = Findings::default();
+        let mut findings = Findings(Vec::new());
         identities(
-            &config(&[("preset", "changes"), ("publication.autocreate.mode", "filtered")]),
+            &config(&[("publication.exclude.unwritable.tables", "true"), ("publication.autocreate.mode", "filtered")]),
             &facts,
             &mut findings,
         );
