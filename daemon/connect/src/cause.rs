@@ -1,6 +1,6 @@
 //! What workers exchange about the reasons why a connector is not healthy, so this is a stored format.
 
-use crate::task::UnreadableRecord;
+use crate::unreadable_record::UnreadableRecord;
 pub use levada_reconciler::{Cause, CauseKind};
 use serde::{Deserialize, Serialize};
 

@@ -35,5 +35,6 @@ pub mod task;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod topic_claims;
+pub mod unreadable_record;
 pub mod validate;
 pub mod worker;

@@ -4,7 +4,7 @@
 //! until the task restarts or its partition moves. A target can recover, so a table that it has rejected is also attempted
 //! again, with backoff. Either way, the table continues at its committed offset (invariant 7).
 
-use crate::task::{Stage, TaskFailure, TraceKinds, UnreadableRecord};
+use crate::task::{Stage, TaskFailure, TraceKinds};
 use levada_backoff::Backoff;
 use levada_bus::PartitionRecords;
 use levada_connector_api::{
@@ -161,7 +161,7 @@ impl Stop {
             return restart("The table resumes by itself once this error has ended. To retry at once, run");
         }
 
-        if let Some(record) = UnreadableRecord::at(self.stage, partition, self.offset) {
+        if let Some(record) = self.stage.unreadable_record(partition, self.offset) {
             return record.skip(sink);
         }
 

@@ -1,6 +1,6 @@
 //! Why a task became FAILED, and the trace that its status carries.
 
-use super::UnreadableRecord;
+use crate::unreadable_record::UnreadableRecord;
 use levada_bus::BusError;
 use levada_connector_api::{ConnectorError, ErrorKind, Rejection};
 use levada_kafka_wire::ErrorCode;

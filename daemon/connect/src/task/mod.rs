@@ -30,7 +30,6 @@ mod status;
 mod supervisor;
 mod table_notes;
 mod thread;
-mod unreadable_record;
 mod waits;
 
 pub use abandoned::AbandonedThreads;
@@ -59,7 +58,6 @@ pub use status::{TaskId, TaskStatus, TaskStatusListener};
 pub(crate) use supervisor::{SharedTaskState, ThreadKind};
 pub use table_notes::TableNotes;
 pub(crate) use thread::{Body, Next, start_thread};
-pub use unreadable_record::UnreadableRecord;
 pub(crate) use waits::BUS_RETRY;
 
 use levada_bus::Bus;

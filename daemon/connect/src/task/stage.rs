@@ -1,5 +1,8 @@
 //! The stages at which a record can fail.
 
+use crate::unreadable_record::UnreadableRecord;
+use levada_connector_api::TopicPartition;
+
 use std::fmt;
 
 /// Where an error happened, under the names that go into error headers and logs.
@@ -28,14 +31,17 @@ impl Stage {
         converters.into_iter().find(|stage| stage.name() == name).unwrap_or(Self::Transformation)
     }
 
-    /// The key that names the stage's converter, if it has one.
-    pub(crate) fn converter_key(self) -> Option<&'static str> {
-        match self {
-            Self::KeyConverter => Some("key.converter"),
-            Self::ValueConverter => Some("value.converter"),
-            Self::HeaderConverter => Some("header.converter"),
-            _ => None,
-        }
+    /// The record that has failed in this stage, if that is a converter's.
+    pub(crate) fn unreadable_record(self, place: &TopicPartition, offset: i64) -> Option<UnreadableRecord> {
+        let key = match self {
+            Self::KeyConverter => "key.converter",
+            Self::ValueConverter => "value.converter",
+            Self::HeaderConverter => "header.converter",
+            _ => return None,
+        };
+
+        let topic = place.topic.to_string();
+        Some(UnreadableRecord { converter_key: key.to_owned(), topic, partition: place.partition, offset })
     }
 
     /// Connect's name.

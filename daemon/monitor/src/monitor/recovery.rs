@@ -7,7 +7,8 @@ use levada_connect::{
     herder::{View, rejections},
     kinds::{RESTARTED, RETRYING_REJECTION},
     store::{ConnectorStatus, State},
-    task::{TaskId, TraceKinds, UnreadableRecord},
+    task::{TaskId, TraceKinds},
+    unreadable_record::UnreadableRecord,
     worker::{RestartPolicy, RunningTask},
 };
 use levada_connector_api::{Diagnostic, Rejection};

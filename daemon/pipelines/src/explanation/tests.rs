@@ -2,7 +2,7 @@
 
 use super::{ConnectorReports, explain};
 use crate::v1::{Explanation, Problem};
-use levada_connect::{task::UnreadableRecord, validate::Finding};
+use levada_connect::{unreadable_record::UnreadableRecord, validate::Finding};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use levada_monitor::health::{CauseKind, Circumstances};
 use levada_reconciler::{ChangedTable, OutdatedCopy};

@@ -12,7 +12,7 @@ use crate::{
         requests::Changes,
         unrecoverable,
     },
-    task::{MIN_OVERLAP, MIN_RETRY_DELAY, Stage, TaskFailure, TaskMetrics, UnreadableRecord},
+    task::{MIN_OVERLAP, MIN_RETRY_DELAY, Stage, TaskFailure, TaskMetrics},
 };
 use levada_bus::PartitionRecords;
 use levada_connector_api::{ConnectorError, ErrorKind, SinkTaskContext, TopicPartition};
@@ -321,7 +321,7 @@ fn failure_at(stage: Stage, partition: &TopicPartition, offset: i64, error: &Con
     let position = format!("topic {}, partition {}, offset {offset}", partition.topic, partition.partition);
     let failure = TaskFailure::tolerance_exceeded(error, &position);
 
-    match UnreadableRecord::at(stage, partition, offset) {
+    match stage.unreadable_record(partition, offset) {
         Some(record) if error.kind == ErrorKind::Data => failure.at_record(&record),
         _ => failure,
     }

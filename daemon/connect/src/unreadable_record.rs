@@ -1,7 +1,6 @@
 //! A record that a sink's converter cannot read. It cannot be edited, so a sink gets past it only by skipping it.
 
-use super::Stage;
-use levada_connector_api::{Remedy, TopicPartition};
+use levada_connector_api::Remedy;
 use serde::{Deserialize, Serialize};
 
 const FRAME_START: &str = "\tat convert(";
@@ -21,14 +20,8 @@ pub struct UnreadableRecord {
 }
 
 impl UnreadableRecord {
-    /// `None` unless a converter runs in this `stage`.
-    pub(crate) fn at(stage: Stage, place: &TopicPartition, offset: i64) -> Option<Self> {
-        let converter_key = stage.converter_key()?.to_owned();
-        Some(Self { converter_key, topic: place.topic.to_string(), partition: place.partition, offset })
-    }
-
     /// Its line in the trace of a failed task, which is all that other workers know of the failure.
-    pub(super) fn frame(&self) -> String {
+    pub(crate) fn frame(&self) -> String {
         let Self { converter_key, topic, partition, offset } = self;
         format!("{FRAME_START}{converter_key} {topic} {partition} {offset})")
     }
