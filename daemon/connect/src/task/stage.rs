@@ -2,7 +2,6 @@
 
 use crate::unreadable_record::UnreadableRecord;
 use levada_connector_api::TopicPartition;
-
 use std::fmt;
 
 /// Where an error happened, under the names that go into error headers and logs.
