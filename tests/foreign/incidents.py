@@ -110,7 +110,10 @@ def wrong_password(shop: Shop) -> Expected:
     shop.pg.sql("ALTER ROLE app PASSWORD 'second-secret'")
     shop.pg.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'")
     shop.order()
-    return Expected("shop", "password authentication", "--set database.password=VALUE", value="second-secret")
+
+    password_file = shop.node.directory / "password"
+    password_file.write_text("second-secret\n")
+    return Expected("shop", "password authentication", "--source-password-file FILE", value=str(password_file))
 
 
 def full_bucket(shop: Shop) -> Expected:

@@ -45,7 +45,7 @@ def follow(shop: Shop, steps: list[Any], value: str) -> None:
         if step["sql"]:
             shop.pg.sql(step["sql"])
         elif step["command"]:
-            shop.run(*shlex.split(step["command"].replace("VALUE", value))[1:])
+            shop.run(*shlex.split(step["command"].replace("FILE", value))[1:])
 
 
 def repair_in_web_ui(view: View) -> None:
