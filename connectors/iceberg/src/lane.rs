@@ -18,6 +18,7 @@ use std::{
     borrow::Cow,
     collections::BTreeMap,
     ops::Range,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -43,8 +44,10 @@ pub(crate) struct Lane {
     pub table: TableSink,
     /// Set with `preset=mirror`, where the lane belongs to a topic and its table can change its name.
     mirror: Option<Mirror>,
-    /// Whether a history has to be loaded even if no record arrives.
+    /// Whether the table has to be loaded even if no record arrives.
     pub needs_check: bool,
+    /// Whether its outage has begun since [`check_after_outage`] last ran.
+    has_new_outage: bool,
     pub outage: Option<Outage>,
     /// The first skipped offset of each partition. While there is one, the table skips all records.
     missed: BTreeMap<Slot, i64>,
@@ -62,6 +65,7 @@ impl Lane {
             table,
             mirror: None,
             needs_check: false,
+            has_new_outage: false,
             outage: None,
             missed: BTreeMap::new(),
             blocked: None,
@@ -164,6 +168,8 @@ impl Lane {
             let cause = TableError::within(&error).cloned().unwrap_or_else(|| TableError::new(kind, &error.message));
             Stop::after(self.stop.take(), record, cause)
         });
+        self.has_new_outage |= error.kind == ErrorKind::Fatal && self.outage.as_ref().is_none_or(|it| it.kind != error.kind);
+
         let rejection = error.rejection();
         let message = self.stop.as_ref().map_or(error.message, |stop| stop.cause().to_string());
         let took = started.elapsed();
@@ -203,6 +209,9 @@ impl Lane {
     /// Commits the buffer and offers the blocked record again. Returns whether a snapshot was created.
     pub(crate) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
         if self.needs_check {
+            if self.table.exists() {
+                self.table.load(services, assignment)?;
+            }
             self.table.check_history(services, assignment)?;
             self.needs_check = false;
         }
@@ -250,6 +259,23 @@ impl Lane {
         self.stop.take_if(|_| self.blocked.is_none());
         if self.uncommitted().next().is_none() {
             self.outage = None;
+        }
+    }
+}
+
+/// Has the working tables loaded again after one has failed. If their bucket is lost, the idle ones would look complete.
+pub(crate) fn check_after_outage(lanes: &mut BTreeMap<Arc<str>, Lane>, assignment: &Assignment) {
+    if !lanes.values().any(|lane| lane.has_new_outage) {
+        return;
+    }
+
+    for (topic, lane) in lanes {
+        lane.has_new_outage = false;
+
+        // A lane outlives its partition, and then belongs to another task.
+        if lane.outage.is_none() && lane.table.exists() && !assignment.of_topic(Some(topic)).is_empty() {
+            lane.table.mark_stale();
+            lane.needs_check = true;
         }
     }
 }

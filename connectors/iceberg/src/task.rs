@@ -6,7 +6,7 @@ use crate::{
     error::{self, Failure, restart},
     event::{Action, Event},
     index::Pages,
-    lane::Lane,
+    lane::{self, Lane},
     route::Router,
     schedule::Schedule,
     table::{Maintainer, Services, TableSink},
@@ -629,6 +629,10 @@ impl Running {
             if let Some(owned) = slot.and_then(|slot| self.assignment.get_mut(slot)) {
                 owned.consumed = *offset;
             }
+        }
+
+        if self.services.settings.keys.has_preset() {
+            lane::check_after_outage(&mut self.tables, &self.assignment);
         }
 
         let (interval, is_stopping) = (self.services.settings.keys.commit_interval, self.services.context.cancelled());

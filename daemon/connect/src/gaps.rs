@@ -117,6 +117,22 @@ impl Gaps {
         self.reported.iter().filter_map(|gap| Some((gap.id(), empty_start(gap)?))).collect()
     }
 
+    /// A change log's report that all its files are lost, and the gaps that replace it: one for each topic that the sink
+    /// has consumed. A task knows only its own topics, and each table is repaired by itself.
+    pub fn divide_lost_target(&self, positions: &[GroupPosition]) -> Option<(&Diagnostic, Vec<Diagnostic>)> {
+        let whole =
+            self.reported.iter().find(|gap| gap.kind == DiagnosticKind::INCOMPLETE_FILES && gap.topic.is_none())?;
+
+        let of_topic = |position: &GroupPosition| {
+            let topic = &*position.partition.topic;
+            let mut gap = whole.clone().with_topic(topic);
+            gap.message = format!("it may lack rows of topic {topic}, because {}", whole.message);
+            gap
+        };
+        let consumed = positions.iter().filter(|position| position.committed > Some(position.first));
+        Some((whole, consumed.map(of_topic).collect()))
+    }
+
     /// The id of each finding that a resynchronization of all tables ends, and the source of those tables.
     pub fn rewritable(&self) -> BTreeMap<String, String> {
         let source = |remedy: &Remedy| match &remedy.fix {

@@ -3,7 +3,7 @@
 use super::{
     attempts::UntilStop,
     names::object_key,
-    object::{BucketClient, existing},
+    object::{BucketClient, existing, task_error},
     revision::Revision,
 };
 use crate::{config::StoreSettings, doctor};
@@ -22,6 +22,7 @@ impl Catalog for BucketClient {
         let revision = latest_revision(self, name)?.unwrap_or(Revision::ORIGINAL);
         match self.client.read(&UntilStop(&self.stop), &revision.key(name), 0..MAX_RECORD_BYTES) {
             Ok(content) => Ok(StoredRecord::Found(content.to_vec())),
+            Err(error) if error.kind() == ErrorKind::NoBucket => Err(failed(&self.store, error)),
             // Every worker sees the same bucket, and its lifecycle rules also expire or archive the record.
             Err(error) if error.found_nothing() || error.kind() == ErrorKind::Archived => Ok(StoredRecord::Removed),
             Err(error) => Err(failed(&self.store, error)),
@@ -100,5 +101,5 @@ fn failed(store: &StoreSettings, error: Error) -> CatalogError {
     if matches!(error.kind(), ErrorKind::Denied(_)) {
         return CatalogError::Denied;
     }
-    CatalogError::Failed(doctor::explained(store, error))
+    CatalogError::Failed(task_error(store, error))
 }

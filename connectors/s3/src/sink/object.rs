@@ -7,7 +7,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, ConnectorError, Result};
 use levada_connector_file_sink::sink::{
-    Author, Catalog, ColumnStore, Conflict, Existing, NameRange, Origin, Output, Overlap, Range, RetryPolicy, Target,
+    Author, Catalog, ColumnStore, Conflict, Existing, MissingBucket, NameRange, Origin, Output, Overlap, Range, RetryPolicy, Target,
 };
 use levada_store::{
     Cleanup, Error, ErrorKind, ObjectInfo, OpenUpload, Result as StoreResult, Store, Upload, WriteOptions,
@@ -134,7 +134,7 @@ impl Output for Object {
     fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &RetryPolicy<'_>) -> Result<()> {
         let bucket = Arc::clone(&self.bucket);
         self.send_parts(bytes, &Attempts::new(retry_policy, &bucket.stop, &bucket.store))
-            .map_err(|error| bucket.failed(error))
+            .map_err(|error| task_error(&bucket.store, error))
     }
 
     fn finish(mut self: Box<Self>, last: Vec<u8>, range: Range, retry_policy: &RetryPolicy<'_>) -> Result<()> {
@@ -143,7 +143,7 @@ impl Output for Object {
             if let Err(error) = self.abort_upload() {
                 tracing::debug!(%error, key = self.name, "cannot abort the upload of a failed object; its parts remain");
             }
-            return Err(bucket.failed(error));
+            return Err(task_error(&bucket.store, error));
         }
         bucket.supersede(&self.name);
 
@@ -157,7 +157,7 @@ impl Output for Object {
 
     fn abort(self: Box<Self>) -> Result<()> {
         // One attempt is enough: the bucket's lifecycle rules remove any leftovers.
-        self.abort_upload().map_err(|error| self.bucket.failed(error))
+        self.abort_upload().map_err(|error| self.task_error(&bucket.store, error))
     }
 }
 
@@ -239,11 +239,13 @@ impl BucketClient {
             Err(error) => tracing::debug!(%error, "cannot abort an abandoned upload"),
         }
     }
+}
 
-    /// The error that fails the task. It names the key to set, if the store's error implies one.
-    fn failed(&self, error: Error) -> ConnectorError {
-        doctor::explained(&self.store, error)
-    }
+/// The error that fails the task. It names the key to set, if the store's error implies one.
+pub(super) fn task_error(store: &StoreSettings, error: Error) -> ConnectorError {
+    let lacks_bucket = error.kind() == ErrorKind::NoBucket;
+    let error = doctor::explained(store, error);
+    if lacks_bucket { error.caused_by(MissingBucket) } else { error }
 }
 
 impl Object {

@@ -4,6 +4,10 @@ levada_connector_api::declare_kinds! {
     title = "Sinks of files and objects";
     includes = [];
 
+    /// The bucket of a sink with `preset=changes` does not exist. Restore it, or create it again. The report ends when the
+    /// sink finds the bucket. If that lacks `.levada-target`, all tables are written again.
+    pub(crate) BUCKET_MISSING = "bucket_missing", MissingData, AtDismissal;
+
     /// A sink may have written some records to two files, because an earlier file does not state its end. Readers
     /// should deduplicate them. An HTTP source reports the same kind without an impact when a list has more records
     /// than it remembers, so that unchanged ones are sent again. That report ends when you raise the limit that it

@@ -72,7 +72,7 @@ pub use inventory::{example_file, folders, inventory};
 pub use ledger::Folders;
 pub use record_keys::restored_key;
 pub use settings::{FileKind, Layout, Nulls, Rotation, SchemaAffix, Settings};
-pub use target::{Catalog, CatalogError, MAX_RECORD_BYTES, Output, RetryPolicy, StoredRecord, Target};
+pub use target::{Catalog, CatalogError, MAX_RECORD_BYTES, MissingBucket, Output, RetryPolicy, StoredRecord, Target};
 pub use task::{FilesTask, preview::preview};
 pub use verify::{
     AddedColumns, Image, MissingColumn, RecordedChange, RecordedChanges, StoredChanges, StoredFile, StoredFiles,

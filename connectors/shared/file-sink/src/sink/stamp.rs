@@ -4,6 +4,9 @@ use super::chain::Tail;
 use levada_connector_api::inventory::CompletedFile;
 use serde::{Deserialize, Serialize};
 
+/// Offset metadata is limited to 4096 bytes.
+const MAX_OWNER_CHARS: usize = 250;
+
 /// Why a table's files lack rows until it is read again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -44,6 +47,13 @@ pub(super) struct TargetRecord {
     /// The offset of the first record, if the folder was empty at a late start, and has had no other loss since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub empty_start: Option<i64>,
+}
+
+impl TargetRecord {
+    /// The [`Self::owner`] of a connector's records.
+    pub(super) fn owner_named(connector: &str) -> String {
+        connector.chars().take(MAX_OWNER_CHARS).collect()
+    }
 }
 
 /// What a task stores with an offset, after the boundaries. Earlier releases ignore it.

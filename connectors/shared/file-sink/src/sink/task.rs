@@ -5,7 +5,7 @@ pub(super) mod preview;
 use super::{
     Nulls, Settings, Target,
     early_groups::FooterBudget,
-    ledger::Ledger,
+    ledger::{Folders, Ledger, bucket_watch::BucketWatch},
     partition::{Arrival, OpenFile, Partition},
     spill::Spill,
     typing::Typing,
@@ -94,7 +94,8 @@ impl SinkTask for FilesTask {
         let stop = Arc::new(AtomicBool::new(false));
         let (settings, target) = (self.begin)(&config, Arc::clone(&stop))?;
         let settings = Arc::new(settings);
-        let shared = Arc::new(WriterContext::new(target, Arc::clone(&settings), Arc::clone(&context), stop));
+        let watch = Folders::of(&settings, &config).map(BucketWatch::new);
+        let shared = Arc::new(WriterContext::new(target, Arc::clone(&settings), Arc::clone(&context), stop, watch));
         shared.problems.set("names", Vec::from_iter(super::keys::shared_names(&settings, &config)));
 
         self.running = Some(Running {

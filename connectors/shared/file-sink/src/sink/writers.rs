@@ -11,6 +11,7 @@ use super::{
     column_log::ColumnLog,
     content::Rows,
     inference::{FileColumns, needs_further_columns},
+    ledger::bucket_watch::{self, BucketWatch},
     partition::{OpenFile, Release},
     pool::Pool,
     record_keys::KeyWriter,
@@ -52,6 +53,8 @@ pub(super) struct WriterContext {
     pub stop: Arc<AtomicBool>,
     /// The findings about columns and names are raised here, and are never withdrawn, because the earlier files remain.
     pub problems: Problems,
+    /// Set with `preset=changes`.
+    pub bucket_watch: Option<BucketWatch>,
     column_log: ColumnLog,
     /// The number of unfinished jobs.
     jobs: AtomicUsize,
@@ -133,6 +136,7 @@ impl WriterContext {
         settings: Arc<Settings>,
         context: Arc<dyn SinkTaskContext>,
         stop: Arc<AtomicBool>,
+        bucket_watch: Option<BucketWatch>,
     ) -> Self {
         let reporter = Arc::clone(&context);
         Self {
@@ -144,6 +148,7 @@ impl WriterContext {
             context,
             pool: Pool::default(),
             stop,
+            bucket_watch,
             jobs: AtomicUsize::new(0),
             failures: Mutex::default(),
             health: Mutex::default(),
@@ -225,6 +230,7 @@ impl WriterContext {
     }
 
     fn fail(&self, failure: Failure) {
+        bucket_watch::observe(&failure.error, self);
         self.failures.lock().unwrap_or_else(PoisonError::into_inner).push(failure);
         self.context.request_commit();
     }

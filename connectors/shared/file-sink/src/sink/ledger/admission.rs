@@ -18,9 +18,6 @@ use crate::{
 use levada_connector_api::{Diagnostic, Result, TopicPartition, cluster::Cluster};
 use std::sync::Arc;
 
-/// Offset metadata is limited to 4096 bytes.
-const MAX_OWNER_CHARS: usize = 250;
-
 /// What all partitions of a task have in common.
 #[derive(Debug)]
 pub(super) struct Sink {
@@ -225,7 +222,7 @@ impl Admission {
             id: uuid::Uuid::new_v4().simple().to_string(),
             cluster_id: self.sink.cluster.id.clone(),
             recoveries: self.author.recoveries,
-            owner: self.sink.name.chars().take(MAX_OWNER_CHARS).collect(),
+            owner: TargetRecord::owner_named(&self.sink.name),
             topic_id: self.topic_id.clone(),
             routed_topic: routed.map(|first| first.topic.to_string()),
             location,

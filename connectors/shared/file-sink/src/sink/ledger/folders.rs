@@ -3,10 +3,12 @@
 use crate::sink::{Catalog, CatalogError, Settings, StoredRecord, stamp::TargetRecord};
 use const_fnv1a_hash::{fnv1a_hash_str_32, fnv1a_hash_str_64};
 use levada_connector_api::{Config, OffsetChange, Preset, Result, TopicPartition};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::ControlFlow};
 
 /// Query engines skip a directory whose name begins with a dot.
 const DIRECTORY: &str = ".levada-target";
+/// The name of a target record in its partition's directory.
+const RECORD: &str = "state";
 
 /// The folders of a change log within its target.
 #[derive(Clone, Debug)]
@@ -71,14 +73,25 @@ impl Folders {
         catalog: &dyn Catalog,
         place: &TopicPartition,
     ) -> Result<StoredRecord<TargetRecord>, CatalogError> {
-        Ok(match catalog.read_record(&self.record_name(place))? {
-            // The offsets have a copy of a damaged record.
-            StoredRecord::Found(bytes) => {
-                serde_json::from_slice(&bytes).map_or(StoredRecord::Removed, StoredRecord::Found)
+        read_named(catalog, &self.record_name(place))
+    }
+
+    /// Whether any target record says that the connector `owner` has written files. Other sinks may share the prefix.
+    pub(super) fn has_written_folder(&self, catalog: &dyn Catalog, owner: &str) -> Result<bool, CatalogError> {
+        let own_variant = format!("+{:08x}", self.variant);
+        let owner = TargetRecord::owner_named(owner);
+
+        let mut outcome = Ok(false);
+        catalog.list(&format!("{}{DIRECTORY}/", self.prefix), &mut |name| {
+            let directory = name.rsplit_once('/').map(|(directory, _)| directory);
+            if let Some(directory) = directory.filter(|directory| directory.ends_with(&own_variant)) {
+                outcome = read_named(catalog, &format!("{directory}/{RECORD}")).map(
+                    |stored| matches!(stored, StoredRecord::Found(record) if record.has_files && record.owner == owner),
+                );
             }
-            StoredRecord::Removed => StoredRecord::Removed,
-            StoredRecord::Absent => StoredRecord::Absent,
-        })
+            if matches!(outcome, Ok(false)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        outcome
     }
 
     pub(super) fn write(
@@ -96,12 +109,21 @@ impl Folders {
     }
 
     fn record_name(&self, place: &TopicPartition) -> String {
-        format!("{}/state", self.directory(place))
+        format!("{}/{RECORD}", self.directory(place))
     }
 
     fn directory(&self, place: &TopicPartition) -> String {
         format!("{}{DIRECTORY}/{}+{}+{:08x}", self.prefix, place.topic, place.partition, self.variant)
     }
+}
+
+fn read_named(catalog: &dyn Catalog, name: &str) -> Result<StoredRecord<TargetRecord>, CatalogError> {
+    Ok(match catalog.read_record(name)? {
+        // The offsets have a copy of a damaged record.
+        StoredRecord::Found(bytes) => serde_json::from_slice(&bytes).map_or(StoredRecord::Removed, StoredRecord::Found),
+        StoredRecord::Removed => StoredRecord::Removed,
+        StoredRecord::Absent => StoredRecord::Absent,
+    })
 }
 
 /// The last extension of the files of values, which a change of Parquet's codec keeps.

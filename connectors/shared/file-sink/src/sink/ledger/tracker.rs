@@ -2,6 +2,7 @@
 
 use super::{
     admission::{Admission, First, Outcome, Sink, permitted},
+    bucket_watch,
     columns::Columns,
     end_record::EndRecord,
     folders::Folders,
@@ -306,7 +307,10 @@ impl Ledger {
         let record = record.clone();
         let folders = folders.clone();
         writers.inspect(&entry.admission.place, move |catalog, retry_policy| {
-            let written = retry_policy.persist(|| permitted(folders.write(catalog, &place, &record), &mut Vec::new()));
+            let written = retry_policy.persist(|| {
+                bucket_watch::check(catalog, retry_policy.shared)?;
+                permitted(folders.write(catalog, &place, &record), &mut Vec::new())
+            });
             if let Err(error) = written {
                 tracing::warn!(%error, "the target record is updated when its partition is opened again");
             }
@@ -361,6 +365,7 @@ impl Entry {
             let mut found = Vec::new();
             let outcome = retry_policy.persist(|| {
                 found.clear();
+                bucket_watch::check(catalog, retry_policy.shared)?;
                 admission.run(catalog, &mut found)
             });
 
