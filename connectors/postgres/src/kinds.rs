@@ -26,6 +26,10 @@ levada_connector_api::declare_kinds! {
     /// To capture only the application's tables, set `schema.include.list` as the report says.
     pub(crate) PROVIDER_SCHEMA = "provider_schema", ExposedData, WithCondition;
 
+    /// A table's copy has only the table's own rows, and the source's lists leave out tables that inherit from it. If you
+    /// need their rows, select those tables too. Each gets its own copy.
+    pub(crate) CHILDREN_EXCLUDED = "children_excluded", None, WithCondition, notable;
+
     /// The publication's column list lacks columns of a mirrored table, so the copy does not get their values. Publish
     /// them, or exclude them with `column.exclude.list`.
     pub(crate) COLUMN_LIST = "publication_column_list", MissingData, WithCondition;

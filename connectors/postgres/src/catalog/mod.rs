@@ -1,5 +1,6 @@
 //! Catalog queries for tables, types, keys, slots and publications.
 
+mod children;
 mod datatypes;
 mod declared;
 mod files;
@@ -16,6 +17,7 @@ mod tables;
 mod unwritable;
 
 pub(crate) use crate::quoting::TableId;
+pub(crate) use children::{Child, children};
 pub(crate) use datatypes::{load_labels, load_types};
 pub(crate) use declared::{DECLARED_TYPE, default_collation, money_scale, partition_key};
 pub(crate) use files::{Horizon, probe_files};

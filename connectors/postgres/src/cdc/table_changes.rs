@@ -31,9 +31,6 @@ use tokio::time::Instant;
 const PAUSE_FACTOR: u32 = 30;
 /// The partitions that one notice names.
 const NAMED_PARTITIONS: usize = 50;
-/// Debezium's snapshots do the same.
-const INHERITED_ROWS: &str = "its snapshots include the rows of the tables that inherit from it, but its topic gets none of \
-                              their changes; capture only those tables, or use preset=mirror";
 
 /// The histories of a task's tables. They outlive its readers.
 pub(crate) struct TableChanges {
@@ -51,6 +48,7 @@ pub(crate) struct TableChanges {
 struct Scanner {
     filters: Filters,
     naming: Naming,
+    reads_children: bool,
     /// Whether events can hold the values of a type, by its OID.
     supported: HashMap<u32, bool>,
     /// The continuity for the next scan that succeeds.
@@ -89,6 +87,7 @@ impl TableChanges {
         let scanner = Scanner {
             filters,
             naming: Naming::new(&config.capture, &config.events),
+            reads_children: config.reads_children(),
             supported: HashMap::new(),
             continuity: Continuity::Streamed,
             pacer: ScanPacer::default(),
@@ -380,7 +379,9 @@ impl Scanner {
             publication_version,
             ..Table::default()
         };
-        table.omissions.extend(has_children.then(|| INHERITED_ROWS.to_owned()));
+        if has_children && self.reads_children {
+            table.note_inherited_rows();
+        }
         table.key =
             columns.iter().filter(|column| configured.contains(&column.name)).map(|column| column.number).collect();
         if let Some(key) = key.filter(|key| table.key.is_empty() || table.key == key.columns) {

@@ -265,7 +265,7 @@ fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
     described.excluded = info.columns.iter().map(|column| &column.name).filter(is_excluded).cloned().collect();
     described.estimated_rows = info.rows as u64;
     described.version = format!("{} {} {:?} {:?} {:?}", info.oid, info.file, info.key(), info.columns, info.published);
-    described.obstacle = (info.has_children && table.mirrored.is_none()).then(|| {
+    described.obstacle = (info.has_children && table.reads_children).then(|| {
         "other tables inherit from it, and its snapshot has their rows while its stream lacks their changes".to_owned()
     });
     if planner.copies.named(&described.name).is_some_and(|copy| copy.phase() == Phase::Held) {

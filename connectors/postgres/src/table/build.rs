@@ -24,6 +24,7 @@ pub(crate) struct Builder {
     pub(super) types_config: TypesConfig,
     pub(super) placeholder: Placeholder,
     filters: Filters,
+    reads_children: bool,
     /// The newest partitions of the mirrored tables, by OID.
     pub partitions: HashMap<u64, Vec<Partition>>,
     /// The numbers of their columns that are not generated. Such a column never becomes a generated one.
@@ -58,7 +59,7 @@ impl Builder {
     pub(crate) fn new(
         types_config: TypesConfig,
         filters: Filters,
-
+        reads_children: bool,
         naming: Naming,
         source_schema: Arc<Schema>,
         transaction_schema: Arc<Schema>,
@@ -68,6 +69,7 @@ impl Builder {
             types_config,
             placeholder,
             filters,
+            reads_children,
             partitions: HashMap::new(),
             ordinary_columns: HashMap::new(),
             naming,
@@ -150,6 +152,8 @@ impl Builder {
             // The partitions of a table may have other identities.
             has_full_identity: relation.identity == b'f' && info.is_some_and(|info| info.kind != b'p'),
             is_partitioned: info.is_some_and(|info| info.kind == b'p'),
+            // A table that the catalog does not show may be partitioned, and `ONLY` would then hide all its rows.
+            reads_children: self.reads_children || info.is_none(),
             labels: Labels::of(relation, types),
             ..self.assemble(relation, topic, &keys, columns, |_| {})
         }
@@ -202,6 +206,7 @@ impl Builder {
             labels: Labels::default(),
             has_full_identity: false,
             is_partitioned: false,
+            reads_children: self.reads_children,
             unsent: 0,
             mirrored: None,
             templates: Default::default(),

@@ -68,6 +68,8 @@ pub(crate) struct Table {
     has_full_identity: bool,
     /// Whether its rows come from partitions, which have their own replica identities.
     pub is_partitioned: bool,
+    /// Whether its queries read the tables that inherit from it too.
+    pub reads_children: bool,
     /// How many of the last `columns` a row of the stream lacks.
     unsent: usize,
     /// What only the plan of a mirrored table has.

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     catalog::{self, Holder, Publication, Revision, Revisions, revision_lifetime},
     cdc::{
-        server::{Change, Enrollment, Published},
+        server::{Change, Enrollment, Published, report_children},
         settings::Settings,
         shared::Shared,
     },
@@ -125,6 +125,7 @@ impl Tables {
             captured.retain(|(oid, id)| self.filters.table_with_id(*oid, &id.schema, &id.name));
             self.additions.follow(settings, sql, version, &now, &captured).await?;
         }
+        report_children(settings, sql, &self.filters).await?;
         self.report_blocked_writes(settings, sql, version).await
     }
 

@@ -1,6 +1,6 @@
 //! Inspects the server at a start: its identity, its tables, its publication and its slot.
 
-use super::{database::Database, enrollment::Enrollment, published::Published};
+use super::{children::report_children, database::Database, enrollment::Enrollment, published::Published};
 use crate::{
     catalog::{self, Publication, SlotState, TableId, Unwritable},
     cdc::{
@@ -97,6 +97,8 @@ pub(crate) async fn publish(
     } else {
         publication.ensure(sql, *version, tables, &unwritable).await?;
     }
+    Box::pin(report_children(settings, sql, filters)).await?;
+
     let (number, has_generated, is_by_root) =
         (publication.number(), publication.shows_stored(), publication.is_by_root());
     let published = Published::load(sql, publication.name(), filters).await?;

@@ -1,5 +1,6 @@
 //! The SQL of the CDC source. Each function queries one thing, and makes no decision about the stream.
 
+mod children;
 mod conditions;
 mod database;
 mod encoding;
@@ -14,6 +15,7 @@ mod snapshot;
 mod target;
 mod writers;
 
+pub(crate) use children::report_children;
 pub(crate) use conditions::{bare, check_plan};
 pub(crate) use database::{Database, flush_log, set_replica_identities};
 pub(super) use encoding::{choose_encoding, look_up_characters};

@@ -112,9 +112,9 @@ pub(crate) fn repair_statement(
     ))
 }
 
-/// What a query reads. A mirror gives each inheriting table its own copy.
+/// What a query reads.
 pub(crate) fn row_source(info: &TableInfo, table: &Table) -> String {
-    if table.mirrored.is_some() { own_rows(info) } else { info.id.quoted() }
+    if table.reads_children { info.id.quoted() } else { own_rows(info) }
 }
 
 async fn greatest_key(

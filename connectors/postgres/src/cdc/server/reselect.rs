@@ -176,8 +176,10 @@ fn announced_names(wanted: &WantedValues) -> Names {
     let table = &wanted.table;
     let part =
         |(place, kind): &(usize, String)| (table.column_names().get(*place).cloned().unwrap_or_default(), kind.clone());
+    let only = if table.reads_children || table.is_partitioned { "" } else { "ONLY " };
+
     Names {
-        table: table.id.quoted(),
+        table: format!("{only}{}", table.id.quoted()),
         fields: wanted.fields.iter().map(|field| format!("t.{}", identifier(table.field_column(*field)))).collect(),
         key: table.row_key(wanted.by_event_key).iter().map(part).collect(),
     }

@@ -1,0 +1,45 @@
+"""With `preset=changes`, a table's copy has its own rows, and each table that inherits from it has a copy of its own."""
+from typing import Any
+
+import connect
+from change_files import current_rows, eventually
+from test_changes import FILES, pg, source  # noqa: F401
+from test_changes_edges import cli
+from test_changes_verify import EQUAL, counts, verify
+
+TABLES = """
+    CREATE SCHEMA _timescaledb_internal;
+    CREATE TABLE whole (id int PRIMARY KEY); CREATE TABLE whole_1 (PRIMARY KEY (id)) INHERITS (whole);
+    CREATE TABLE partial (id int PRIMARY KEY); CREATE TABLE unwanted (PRIMARY KEY (id)) INHERITS (partial);
+    CREATE TABLE volatile (id int PRIMARY KEY);
+    CREATE TABLE hyper (id int PRIMARY KEY); CREATE TABLE _timescaledb_internal._hyper_1_1_chunk () INHERITS (hyper);
+    INSERT INTO whole VALUES (1); INSERT INTO whole_1 VALUES (1), (2); INSERT INTO unwanted VALUES (3)"""
+
+
+def test_a_parent_is_complete_unless_its_children_cannot_be_captured(daemons: Any, pg: Any) -> None:  # noqa: F811
+    def reports(part: str, kind: str) -> dict[str, Any]:
+        found = [one["diagnostic"] for one in worker.get("/v1/connectors/shop/health").body[part]]
+        return {one["table"]: one for one in found if one["kind"]["name"] == kind}
+
+    def is_complete(*arguments: str) -> bool:
+        return cli(node, "freshness", "lake", *arguments, "--until", "now").returncode == 0
+
+    pg.sql(TABLES)
+    node = daemons()
+    worker = connect.Connect(node.rest_url)
+    lists = {"schema.include.list": "public", "table.exclude.list": "public.unwanted"}
+    for name, config in [("shop", source(pg, **lists)), ("lake", FILES | {"path": "lake"})]:
+        assert worker.create(name, config).status == 201
+
+    eventually(lambda: current_rows(node.directory / "lake/shop.public.whole_1", "id"), [(1,), (2,)], worker)
+    eventually(lambda: current_rows(node.directory / "lake/shop.public.whole", "id"), [(1,)], worker)
+
+    pg.sql("CREATE UNLOGGED TABLE scratch () INHERITS (volatile)")
+    eventually(lambda: sorted(reports("causes", "table_not_captured")), ["public.hyper", "public.volatile"], worker)
+    assert list(reports("findings", "children_excluded")) == ["public.partial"]
+    assert is_complete("public.whole", "public.partial", "--wait", "60s")
+    assert not is_complete("public.hyper", "--wait", "1s")
+
+    assert counts(verify(node, EQUAL, "--table", "whole")) == {"whole": 1}
+    [remedy] = reports("causes", "table_not_captured")["public.hyper"]["remedies"]
+    assert remedy["fix"]["configure"]["set"] == [["table.exclude.list", r"public.unwanted,public\.hyper"]]
