@@ -35,6 +35,9 @@ class Pipeline:
 
         eventually(is_complete, True, self.worker)
 
+    def create_bucket(self) -> None:
+        self.store.create_bucket(Bucket=self.bucket, CreateBucketConfiguration={"LocationConstraint": "us-west-2"})
+
     def causes(self) -> list[dict[str, Any]]:
         return [cause["diagnostic"] for cause in self.worker.get("/v1/connectors/lake/health").body["causes"]]
 
@@ -74,7 +77,7 @@ def test_all_tables_are_written_again_unless_the_objects_return(daemons: Any, pg
         assert pipe.worker.call("PUT", "/connectors/lake/stop").status < 300
         eventually(lambda: pipe.worker.get("/connectors/lake/status").body["tasks"], [], pipe.worker)
 
-    store.create_bucket(Bucket=bucket)
+    pipe.create_bucket()
     if case == "restored":
         for key, content in objects.items():
             store.put_object(Bucket=bucket, Key=key, **content)
@@ -113,7 +116,7 @@ def test_an_idle_iceberg_table_is_not_complete_without_its_bucket(daemons: Any, 
     pipe.lose_bucket()
     eventually(lambda: sorted(cause.get("topic") or "" for cause in pipe.causes()), [f"shop.public.{table}" for table in TABLES], pipe.worker)
 
-    store.create_bucket(Bucket=bucket)
+    pipe.create_bucket()
     assert cli(pipe.daemon, "connectors", "restart", "lake").returncode == 0
     pipe.wait_until_complete()
     for table, ids in zip(TABLES, [{1, 2}, {1}], strict=True):

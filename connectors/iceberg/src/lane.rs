@@ -168,7 +168,8 @@ impl Lane {
             let cause = TableError::within(&error).cloned().unwrap_or_else(|| TableError::new(kind, &error.message));
             Stop::after(self.stop.take(), record, cause)
         });
-        self.has_new_outage |= error.kind == ErrorKind::Fatal && self.outage.as_ref().is_none_or(|it| it.kind != error.kind);
+        self.has_new_outage |=
+            error.kind == ErrorKind::Fatal && self.outage.as_ref().is_none_or(|it| it.kind != error.kind);
 
         let rejection = error.rejection();
         let message = self.stop.as_ref().map_or(error.message, |stop| stop.cause().to_string());

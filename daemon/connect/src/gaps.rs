@@ -117,9 +117,9 @@ impl Gaps {
         self.reported.iter().filter_map(|gap| Some((gap.id(), empty_start(gap)?))).collect()
     }
 
-    /// A change log's report that all its files are lost, and the gaps that replace it: one for each topic that the sink
+    /// The key of a change log's report that all its files are lost, and the gaps that replace it: one for each topic that the sink
     /// has consumed. A task knows only its own topics, and each table is repaired by itself.
-    pub fn divide_lost_target(&self, positions: &[GroupPosition]) -> Option<(&Diagnostic, Vec<Diagnostic>)> {
+    pub fn divide_lost_target(&self, sink: &str, positions: &[GroupPosition]) -> Option<(StatusKey, Vec<Diagnostic>)> {
         let whole =
             self.reported.iter().find(|gap| gap.kind == DiagnosticKind::INCOMPLETE_FILES && gap.topic.is_none())?;
 
@@ -130,7 +130,7 @@ impl Gaps {
             gap
         };
         let consumed = positions.iter().filter(|position| position.committed > Some(position.first));
-        Some((whole, consumed.map(of_topic).collect()))
+        Some((StatusKey::of_gap(sink, whole), consumed.map(of_topic).collect()))
     }
 
     /// The id of each finding that a resynchronization of all tables ends, and the source of those tables.

@@ -245,6 +245,7 @@ impl TableChanges {
         }
         let mut scan =
             Scan { continuity: scanner.continuity, reloads_new: config.reloads_new_tables(), ..Scan::default() };
+        scan.omits_children = !scanner.reads_children;
         if config.preset.archives_partitions {
             scan.position = catalog::seen_position(sql).await?;
         }

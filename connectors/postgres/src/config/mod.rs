@@ -98,9 +98,9 @@ impl SourceConfig {
     }
 
     /// Whether a table's reads include the rows of the tables that inherit from it, as Debezium's snapshots do. Its stream
-    /// lacks their changes, so a mirror and a change log give each of those tables its own copy instead.
+    /// lacks their changes, so the presets give each of those tables its own copy instead.
     pub(crate) fn reads_children(&self) -> bool {
-        !self.preset.is_mirror() && !self.reloads_new_tables()
+        !self.preset.is_mirror() && !self.preset.is_changes()
     }
 
     /// Whether the stream continues when a captured table leaves the publication. The table is reloaded or reported.

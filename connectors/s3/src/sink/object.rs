@@ -7,7 +7,8 @@ use crate::{
 };
 use levada_connector_api::{Bytes, ConnectorError, Result};
 use levada_connector_file_sink::sink::{
-    Author, Catalog, ColumnStore, Conflict, Existing, MissingBucket, NameRange, Origin, Output, Overlap, Range, RetryPolicy, Target,
+    Author, Catalog, ColumnStore, Conflict, Existing, MissingBucket, NameRange, Origin, Output, Overlap, Range,
+    RetryPolicy, Target,
 };
 use levada_store::{
     Cleanup, Error, ErrorKind, ObjectInfo, OpenUpload, Result as StoreResult, Store, Upload, WriteOptions,

@@ -130,6 +130,14 @@ impl Change {
             .removing_rows()
     }
 
+    /// The source no longer reads a table with its children.
+    pub(crate) fn inherited_rows() -> Self {
+        let text = "its copies may have rows of the tables that inherit from it, which got none of their later changes. \
+                    Each of those tables has its own copy if it is captured, and a resynchronization removes their rows \
+                    from this one";
+        Self::new(Certainty::Likely, ChangeSubject::InheritedRows, text).removing_rows()
+    }
+
     /// Events do not say which rows they have replaced.
     pub(crate) fn unidentified_rows() -> Self {
         let text = "the updates and deletes of a partition may lack the old values that identify their rows";

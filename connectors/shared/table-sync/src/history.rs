@@ -72,6 +72,8 @@ pub struct Scan {
     pub probed: ProbedFiles,
     /// Whether the source reads each table that takes a name in full, after a truncation. That is then no change to report.
     pub reloads_new: bool,
+    /// Whether the source reads each table without the tables that inherit from it.
+    pub omits_children: bool,
     /// How it relates to earlier events.
     pub continuity: Continuity,
     /// A log position after all commits that it has seen, if it can be ahead of the stream. Only an archive needs it.
@@ -628,7 +630,8 @@ impl Histories {
         }
 
         if !self.has_diverged {
-            for change in changes {
+            // A copy may be the only one with those rows, and queries may rely on them, so a user decides (invariant 15).
+            for change in changes.iter_mut().filter(|change| change.subject != ChangeSubject::InheritedRows) {
                 change.log_repair = Some(log_repair::of_change(change, of_table));
                 change.removes_rows |= converts_key && change.log_repair == Some(LogRepair::Compare);
             }
@@ -660,6 +663,10 @@ impl Histories {
                     changes.extend(suspect_rewrite(before, table));
                     changes.extend(log_changes(before, table, self.types));
                 }
+                if scan.omits_children && before.has_inherited_rows() {
+                    changes.push(Change::inherited_rows());
+                }
+
                 // The catalog cannot show whether that column was dropped, or lives on under another name.
                 let is_recent = |column: &str| self.recent.get(name).is_some_and(|recent| recent.contains(column));
                 if let Some(lost) = announced.iter().find(|name| !table.has_column_named(name) && !is_recent(name)) {

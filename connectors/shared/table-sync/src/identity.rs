@@ -7,6 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The id of a table, and the number of one of its columns.
 pub type ColumnId = (u64, i32);
 
+/// Begins the omission of a table that is read with its children. Releases up to 0.4.0 store no other sign of that, so this
+/// is a stored format.
+const INHERITED_ROWS: &str = "its snapshots include the rows of the tables that inherit from it";
+
 /// A captured table as the catalog has it at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -140,6 +144,18 @@ impl Column {
 }
 
 impl Table {
+    /// Notes that it is read with the tables that inherit from it, as in Debezium's snapshots.
+    pub fn note_inherited_rows(&mut self) {
+        self.omissions.push(format!(
+            "{INHERITED_ROWS}, but its topic gets none of their changes; capture only those tables, or use a preset"
+        ));
+    }
+
+    /// See [`Self::note_inherited_rows`].
+    pub(crate) fn has_inherited_rows(&self) -> bool {
+        self.omissions.iter().any(|omission| omission.starts_with(INHERITED_ROWS))
+    }
+
     /// Whether it or one of its partitions has another file in `later`.
     pub(crate) fn is_rewritten_in(&self, later: &Self) -> bool {
         later.files.iter().any(|(part, file)| self.files.get(part).is_some_and(|old| old != file))

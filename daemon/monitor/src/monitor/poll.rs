@@ -105,6 +105,13 @@ async fn publish(monitor: &Monitor, sink: &str, bus: &dyn Bus, consumer: &Consum
         }
     }
 
+    if let Some((whole, of_topics)) = view.gaps(sink).divide_lost_target(sink, &found.partitions) {
+        for gap in &of_topics {
+            view.reports.put(sink, gap);
+        }
+        view.reports.end(whole);
+    }
+
     let is_running = matches!(facts.run, RunState::Working | RunState::Starting);
     let may_buffer = is_running && !stops_tables;
     let now_ms = view.events.clock.wall_ms();

@@ -51,7 +51,8 @@ impl TablePlan {
     /// The plan of a table with a signal's filter.
     pub(crate) fn new(info: TableInfo, table: Table, filter: Option<String>, planner: &Planner) -> Self {
         let query = filter.as_deref().filter(|filter| is_query(filter)).or_else(|| planner.override_of(&info.id));
-        Self { query: query.map(str::to_owned), with_children: info.has_children, info, table, filter, estimate: 0 }
+        let with_children = info.has_children && table.reads_children;
+        Self { query: query.map(str::to_owned), with_children, info, table, filter, estimate: 0 }
     }
 
     /// The signal's filter, if it is a condition.

@@ -92,6 +92,8 @@ declare_subjects! {
         NameTaken = "taken";
         /// Its topic has the rows of several tables.
         Mixed = "mixed";
+        /// Its earlier reads included the rows of the tables that inherit from it.
+        InheritedRows = "inherited";
         /// Its key has changed.
         Key = "key";
         /// Its key is deferrable. This notice lasts as long as its condition.

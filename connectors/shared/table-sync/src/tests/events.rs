@@ -114,6 +114,20 @@ fn a_key_or_a_column_that_was_added_twice_is_compared() {
 }
 
 #[test]
+fn only_a_user_removes_the_rows_of_children_that_an_earlier_release_has_read() {
+    let stored =
+        "its snapshots include the rows of the tables that inherit from it, but its topic gets none of their changes";
+    let mut log = Log::of(Table { omissions: vec![stored.to_owned()], ..table() }, false);
+
+    for _ in 0..2 {
+        change_log(&mut log.source, false, observing(Scan { omits_children: true, ..scan(&[("t", table())]) }));
+
+        assert_eq!(log.source.changes("t"), ["likely inherited!"]);
+        assert_eq!(log.repair(), None);
+    }
+}
+
+#[test]
 fn partitions_without_old_values_are_compared_at_the_upgrade() {
     let mut log = Log::of(Table { key: BTreeSet::new(), ..table() }, false);
     log.scan(Table { key: BTreeSet::new(), ..detailed(|log| log.lacks_old_values = true) });

@@ -26,6 +26,7 @@ use serde_json::json;
 
 /// The tables of the source `shop`, in its schema `public`.
 const TABLES: [&str; 3] = ["a", "b", "c"];
+const BUCKET_MISSING: DiagnosticKind = DiagnosticKind::new("bucket_missing", Impact::MissingData);
 const TORN: DiagnosticKind = DiagnosticKind::new("torn", Impact::WrongData);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -242,6 +243,22 @@ fn every_reader_shows_each_kind_of_damage_in_each_kind_of_target() {
         let unreadable = TableReport { is_unreadable: true, ..TableReport::default() };
         let keyless = TableReport { is_keyless: true, ..differing(Difference::Extra) };
 
+        let lost_bucket = || stored(of_kind(DiagnosticKind::INCOMPLETE_FILES).observed("1"));
+        let positions = [("a", Some(5)), ("b", Some(1)), ("c", None)].map(|(table, committed)| GroupPosition {
+            partition: partition(table),
+            committed,
+            first: 0,
+            start: 0,
+            end: 5,
+            high_watermark: 5,
+        });
+        let (_, lost_tables) = lost_bucket().gaps.divide_lost_target("lake", &positions).unwrap();
+        let lost_tables = Evidence { gaps: Gaps::new(Vec::new(), lost_tables), ..sink() };
+
+        let excluded_children = DiagnosticKind::new("children_excluded", Impact::None);
+        let note = Diagnostic::note("excluded").with_kind(excluded_children).with_table(qualified("a"));
+        let excluded = Evidence { remote: reporting(note), ..in_source(TORN) };
+
         let cases: Vec<(&str, Evidence<'_>, TableCondition, &[&str])> = vec![
             ("nothing", sink(), Damaged, &[]),
             ("a stopped table", in_sink(DiagnosticKind::TABLE_STOPPED), Stopped, &["a"]),
@@ -250,13 +267,22 @@ fn every_reader_shows_each_kind_of_damage_in_each_kind_of_target() {
             ("a copy in doubt", in_sink(Warning::KIND), AwaitsReload, &["a"]),
             ("wrong data in the sink", in_sink(TORN), Damaged, &["a"]),
             ("a held table", in_source(DiagnosticKind::TABLE_HELD), Held, &["a"]),
-            ("an uncaptured table", in_source(DiagnosticKind::TABLE_NOT_CAPTURED), NotCaptured, &["a"]),
+            (
+                "an uncaptured table, or uncaptured children",
+                in_source(DiagnosticKind::TABLE_NOT_CAPTURED),
+                NotCaptured,
+                &["a"],
+            ),
+            ("a table whose children are excluded", excluded, Damaged, &[]),
             ("wrong data in the source", in_source(TORN), Damaged, &["a"]),
             ("a failed check", Evidence { checks, ..sink() }, Damaged, &["a"]),
             ("skipped records", Evidence { gaps: skipped, ..sink() }, Damaged, &["a"]),
             ("a gap", stored(gap.clone().with_topic(topic("b"))), Damaged, &["b"]),
             ("a dismissed gap", stored(gap.clone().with_topic(topic("c"))), Damaged, &[]),
             ("a gap without a topic", stored(gap.clone()), Damaged, &TABLES),
+            ("a missing bucket", stored(of_kind(BUCKET_MISSING).observed("1")), Damaged, &TABLES),
+            ("a bucket that has returned empty", lost_bucket(), Damaged, &TABLES),
+            ("the tables that such a bucket had", lost_tables, Damaged, &["a", "b"]),
             ("damage under the target's name", in_target(target.name_of("b")), Damaged, &["b"]),
             ("damage under an unknown name", in_target("unknown".to_owned()), Damaged, &TABLES),
             ("different rows", verified(differing(Difference::Different)), Damaged, &["a", "b"]),

@@ -147,14 +147,15 @@ impl Loads {
         moment: Moment,
     ) -> (PartId, Arc<PartPlan>) {
         let oid = opened.info.oid;
-        let is_divisible = capture.planner.has_order(&opened.info, &table) && !opened.info.has_children;
+        let with_children = opened.info.has_children && table.reads_children;
+        let is_divisible = capture.planner.has_order(&opened.info, &table) && !with_children;
         if !is_divisible {
             // The table may have had a key until now.
             self.stop(capture, parts, oid);
         }
 
         let mut plan = PartPlan::new(purpose(oid), opened, table, Selection::All, moment);
-        plan.source.with_children = plan.source.info.has_children;
+        plan.source.with_children = with_children;
         plan.precedes_changes = !is_divisible;
 
         let load = self.running.entry(oid).or_insert_with(|| match capture.ledger.members.load(oid) {

@@ -78,6 +78,7 @@ impl Capture {
         let builder = Builder::new(
             config.types.clone(),
             filters,
+            config.reads_children(),
             naming.clone(),
             schemas.source.clone(),
             schemas.common.transaction.clone(),
