@@ -158,7 +158,7 @@ impl Output for Object {
 
     fn abort(self: Box<Self>) -> Result<()> {
         // One attempt is enough: the bucket's lifecycle rules remove any leftovers.
-        self.abort_upload().map_err(|error| self.task_error(&bucket.store, error))
+        self.abort_upload().map_err(|error| task_error(&self.bucket.store, error))
     }
 }
 
