@@ -6,6 +6,7 @@ from change_files import current_rows, eventually
 from test_changes import FILES, pg, source  # noqa: F401
 from test_changes_edges import cli
 from test_changes_verify import EQUAL, counts, verify
+from test_data_health import problems
 
 TABLES = """
     CREATE SCHEMA _timescaledb_internal;
@@ -17,9 +18,11 @@ TABLES = """
 
 
 def test_a_parent_is_complete_unless_its_children_cannot_be_captured(daemons: Any, pg: Any) -> None:  # noqa: F811
-    def reports(part: str, kind: str) -> dict[str, Any]:
-        found = [one["diagnostic"] for one in worker.get("/v1/connectors/shop/health").body[part]]
-        return {one["table"]: one for one in found if one["kind"]["name"] == kind}
+    def reports(kind: str) -> dict[str, Any]:
+        return {one["diagnostic"].get("table"): one["diagnostic"] for one in problems(worker, "shop", kind)}
+
+    def uncaptured() -> list[str]:
+        return sorted(table for table, report in reports("table_not_captured").items() if report["severity"] == "degraded")
 
     def is_complete(*arguments: str) -> bool:
         return cli(node, "freshness", "lake", *arguments, "--until", "now").returncode == 0
@@ -35,11 +38,11 @@ def test_a_parent_is_complete_unless_its_children_cannot_be_captured(daemons: An
     eventually(lambda: current_rows(node.directory / "lake/shop.public.whole", "id"), [(1,)], worker)
 
     pg.sql("CREATE UNLOGGED TABLE scratch () INHERITS (volatile)")
-    eventually(lambda: sorted(reports("causes", "table_not_captured")), ["public.hyper", "public.volatile"], worker)
-    assert list(reports("findings", "children_excluded")) == ["public.partial"]
+    eventually(uncaptured, ["public.hyper", "public.volatile"], worker)
+    assert list(reports("children_excluded")) == ["public.partial"]
     assert is_complete("public.whole", "public.partial", "--wait", "60s")
     assert not is_complete("public.hyper", "--wait", "1s")
 
     assert counts(verify(node, EQUAL, "--table", "whole")) == {"whole": 1}
-    [remedy] = reports("causes", "table_not_captured")["public.hyper"]["remedies"]
+    [remedy] = reports("table_not_captured")["public.hyper"]["remedies"]
     assert remedy["fix"]["configure"]["set"] == [["table.exclude.list", r"public.unwanted,public\.hyper"]]

@@ -39,7 +39,8 @@ class Pipeline:
         self.store.create_bucket(Bucket=self.bucket, CreateBucketConfiguration={"LocationConstraint": "us-west-2"})
 
     def causes(self) -> list[dict[str, Any]]:
-        return [cause["diagnostic"] for cause in self.worker.get("/v1/connectors/lake/health").body["causes"]]
+        reports = [one["diagnostic"] for one in self.worker.get("/v1/connectors/lake/health").body["problems"]]
+        return [report for report in reports if report["severity"] != "note"]
 
     def lose_bucket(self) -> dict[str, dict[str, Any]]:
         """Deletes the bucket, changes one table, and returns what the bucket had."""
