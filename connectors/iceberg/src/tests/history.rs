@@ -1,13 +1,14 @@
 //! With `preset=changes`, a table keeps every change in order, and reports when they do not give all rows.
 
-use super::fixture::{TABLE, TOPIC, Warehouse, partition};
+use super::fixture::{TABLE, TOPIC, Warehouse, ident, partition};
 use crate::connector::IcebergSink;
 use levada_connector_api::{
-    Schema, SchemaType, SinkConnector, SinkRecord, Value,
+    Schema, SchemaType, SinkConnector, SinkRecord, TopicPartition, Value,
     block::{Builder, Cell, PackedRow, SinkBlock},
     testkit::{GroupOffsets, SinkRun, record},
 };
 use levada_connector_support::change_events::TEXT_OF;
+use levada_iceberg::catalog::Catalog;
 use std::sync::Arc;
 
 pub(super) const KEYS: [(&str, &str); 6] = [
@@ -48,6 +49,29 @@ fn write(warehouse: &Warehouse, records: &[SinkRecord]) -> SinkRun {
 
 fn reports(run: &SinkRun, text: &str) -> bool {
     run.context.problems().iter().any(|problem| problem.text.contains(text))
+}
+
+#[test]
+fn an_idle_table_is_reported_if_it_is_lost_together_with_a_busy_one() {
+    let warehouse = Warehouse::new();
+    let mut run = write(&warehouse, &[change(0, "c", Value::Int32(1))]);
+    let busy = |offset| {
+        let SinkRecord { value_schema, value, .. } = change(offset, "c", Value::Int32(1));
+        SinkRecord { value_schema, ..record("busy", 0, offset, value) }
+    };
+    run.open(&[TopicPartition { topic: "busy".into(), partition: 0 }], &[], &GroupOffsets::new()).unwrap();
+    run.put(&[busy(0)]).unwrap();
+    run.commit(&mut GroupOffsets::new()).unwrap();
+
+    for table in [TABLE, "db.busy"] {
+        warehouse.catalog.drop_table(&ident(table)).unwrap();
+    }
+    run.put(&[busy(1)]).unwrap();
+    for _ in 0..2 {
+        run.commit(&mut GroupOffsets::new()).unwrap();
+    }
+
+    assert!(reports(&run, &format!("table {TABLE}: it was dropped")), "{:?}", run.context.problems());
 }
 
 #[test]
