@@ -244,7 +244,7 @@ fn every_reader_shows_each_kind_of_damage_in_each_kind_of_target() {
         let keyless = TableReport { is_keyless: true, ..differing(Difference::Extra) };
 
         let lost_bucket = || stored(of_kind(DiagnosticKind::INCOMPLETE_FILES).observed("1"));
-        let positions = [("a", Some(5)), ("b", Some(1)), ("c", None)].map(|(table, committed)| GroupPosition {
+        let positions = [("a", Some(5)), ("b", Some(0)), ("c", None)].map(|(table, committed)| GroupPosition {
             partition: partition(table),
             committed,
             first: 0,
@@ -282,7 +282,7 @@ fn every_reader_shows_each_kind_of_damage_in_each_kind_of_target() {
             ("a gap without a topic", stored(gap.clone()), Damaged, &TABLES),
             ("a missing bucket", stored(of_kind(BUCKET_MISSING).observed("1")), Damaged, &TABLES),
             ("a bucket that has returned empty", lost_bucket(), Damaged, &TABLES),
-            ("the tables that such a bucket had", lost_tables, Damaged, &["a", "b"]),
+            ("the tables that such a bucket had", lost_tables, Damaged, &["a"]),
             ("damage under the target's name", in_target(target.name_of("b")), Damaged, &["b"]),
             ("damage under an unknown name", in_target("unknown".to_owned()), Damaged, &TABLES),
             ("different rows", verified(differing(Difference::Different)), Damaged, &["a", "b"]),
