@@ -43,6 +43,7 @@ mod inference;
 mod inventory;
 pub mod keys;
 mod ledger;
+mod missing_bucket;
 mod naming;
 mod nested_nulls;
 mod partition;
@@ -70,9 +71,10 @@ pub use existing::{Author, Conflict, Existing, Origin, Overlap, Range};
 pub use headers::restored_headers;
 pub use inventory::{example_file, folders, inventory};
 pub use ledger::Folders;
+pub use missing_bucket::MissingBucket;
 pub use record_keys::restored_key;
 pub use settings::{FileKind, Layout, Nulls, Rotation, SchemaAffix, Settings};
-pub use target::{Catalog, CatalogError, MAX_RECORD_BYTES, MissingBucket, Output, RetryPolicy, StoredRecord, Target};
+pub use target::{Catalog, CatalogError, MAX_RECORD_BYTES, Output, RetryPolicy, StoredRecord, Target};
 pub use task::{FilesTask, preview::preview};
 pub use verify::{
     AddedColumns, Image, MissingColumn, RecordedChange, RecordedChanges, StoredChanges, StoredFile, StoredFiles,

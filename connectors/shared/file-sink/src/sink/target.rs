@@ -1,6 +1,6 @@
 //! The interface to the storage that holds the files, such as an object store or a directory.
 
-use super::{ColumnStore, Existing, NameRange, Origin, Range, ledger::bucket_watch, writers::WriterContext};
+use super::{ColumnStore, Existing, NameRange, Origin, Range, writers::WriterContext};
 use levada_connector_api::{ConnectorError, ErrorKind, Result};
 use std::{ops::ControlFlow, sync::atomic::Ordering, thread, time::Duration};
 
@@ -84,17 +84,6 @@ pub enum CatalogError {
     Failed(ConnectorError),
 }
 
-/// The cause of a [`Target`]'s error if its bucket does not exist.
-#[derive(Debug, thiserror::Error)]
-#[error("the bucket does not exist")]
-pub struct MissingBucket;
-
-impl MissingBucket {
-    pub(super) fn has_caused(error: &ConnectorError) -> bool {
-        error.source.as_ref().is_some_and(|cause| cause.is::<Self>())
-    }
-}
-
 /// A file that is being written.
 pub trait Output: Send {
     /// Consumes what it can from the front of `bytes`. The rest is passed again, with more appended.
@@ -142,7 +131,7 @@ impl RetryPolicy<'_> {
                 other => {
                     self.clear_error();
                     if let Err(error) = &other {
-                        bucket_watch::observe(error, self.shared);
+                        self.shared.observe(error);
                     }
                     return other;
                 }

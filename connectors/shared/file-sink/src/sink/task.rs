@@ -5,7 +5,7 @@ pub(super) mod preview;
 use super::{
     Nulls, Settings, Target,
     early_groups::FooterBudget,
-    ledger::{Folders, Ledger, bucket_watch::BucketWatch},
+    ledger::{Folders, Ledger},
     partition::{Arrival, OpenFile, Partition},
     spill::Spill,
     typing::Typing,
@@ -94,8 +94,9 @@ impl SinkTask for FilesTask {
         let stop = Arc::new(AtomicBool::new(false));
         let (settings, target) = (self.begin)(&config, Arc::clone(&stop))?;
         let settings = Arc::new(settings);
-        let watch = Folders::of(&settings, &config).map(BucketWatch::new);
-        let shared = Arc::new(WriterContext::new(target, Arc::clone(&settings), Arc::clone(&context), stop, watch));
+        let has_records = Folders::of(&settings, &config).is_some();
+        let shared =
+            Arc::new(WriterContext::new(target, Arc::clone(&settings), Arc::clone(&context), stop, has_records));
         shared.problems.set("names", Vec::from_iter(super::keys::shared_names(&settings, &config)));
 
         self.running = Some(Running {

@@ -11,7 +11,7 @@ use super::{
     column_log::ColumnLog,
     content::Rows,
     inference::{FileColumns, needs_further_columns},
-    ledger::bucket_watch::{self, BucketWatch},
+    missing_bucket::{BUCKET, MissingBucket},
     partition::{OpenFile, Release},
     pool::Pool,
     record_keys::KeyWriter,
@@ -53,8 +53,8 @@ pub(super) struct WriterContext {
     pub stop: Arc<AtomicBool>,
     /// The findings about columns and names are raised here, and are never withdrawn, because the earlier files remain.
     pub problems: Problems,
-    /// Set with `preset=changes`.
-    pub bucket_watch: Option<BucketWatch>,
+    /// Whether the sink keeps target records, which show what a missing bucket has lost.
+    has_target_records: bool,
     column_log: ColumnLog,
     /// The number of unfinished jobs.
     jobs: AtomicUsize,
@@ -136,7 +136,7 @@ impl WriterContext {
         settings: Arc<Settings>,
         context: Arc<dyn SinkTaskContext>,
         stop: Arc<AtomicBool>,
-        bucket_watch: Option<BucketWatch>,
+        has_target_records: bool,
     ) -> Self {
         let reporter = Arc::clone(&context);
         Self {
@@ -148,7 +148,7 @@ impl WriterContext {
             context,
             pool: Pool::default(),
             stop,
-            bucket_watch,
+            has_target_records,
             jobs: AtomicUsize::new(0),
             failures: Mutex::default(),
             health: Mutex::default(),
@@ -229,8 +229,21 @@ impl WriterContext {
         }
     }
 
+    /// Reports the bucket if `error` says that it does not exist.
+    pub(super) fn observe(&self, error: &ConnectorError) {
+        if self.has_target_records && MissingBucket::has_caused(error) && !self.problems.any(BUCKET) {
+            self.report_missing_bucket();
+        }
+    }
+
+    pub(super) fn report_missing_bucket(&self) {
+        if let Some(catalog) = self.target.catalog() {
+            self.problems.set(BUCKET, vec![MissingBucket::report(&catalog.root(), self.context.connector())]);
+        }
+    }
+
     fn fail(&self, failure: Failure) {
-        bucket_watch::observe(&failure.error, self);
+        self.observe(&failure.error);
         self.failures.lock().unwrap_or_else(PoisonError::into_inner).push(failure);
         self.context.request_commit();
     }

@@ -16,7 +16,7 @@ use crate::{
     },
 };
 use levada_connector_api::{Diagnostic, Result, TopicPartition, cluster::Cluster};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 /// What all partitions of a task have in common.
 #[derive(Debug)]
@@ -28,6 +28,8 @@ pub(super) struct Sink {
     /// Whether it has `preset=table`.
     pub keeps_table: bool,
     pub settings: Arc<Settings>,
+    /// Held while a bucket that was missing is checked, so that no other thread writes a target record meanwhile.
+    pub bucket_check: Mutex<()>,
 }
 
 impl Sink {

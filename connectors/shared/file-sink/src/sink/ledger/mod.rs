@@ -5,7 +5,7 @@
 //! `docs/adr/0025-file-targets.md` gives the reasons.
 
 mod admission;
-pub(super) mod bucket_watch;
+mod bucket_watch;
 mod columns;
 mod decision;
 mod end_record;

@@ -2,16 +2,13 @@
 
 use super::{decision::Mismatch, survey::LastFile};
 use crate::{
-    kinds::{BUCKET_MISSING, REPEATED_RECORDS, TARGET_MISMATCH, TARGET_REPLACED, UNCHECKED_TARGET},
+    kinds::{REPEATED_RECORDS, TARGET_MISMATCH, TARGET_REPLACED, UNCHECKED_TARGET},
     sink::stamp::{Incomplete, TargetRecord},
 };
 use levada_connector_api::{
-    Diagnostic, DiagnosticKind, Fix, Remedy,
+    Diagnostic, DiagnosticKind,
     cluster::{Cluster, with_empty_start},
 };
-
-/// A sink has one report of a missing bucket, whichever task has raised it.
-pub(super) const BUCKET_SERIES: &str = "bucket";
 
 pub(super) fn incomplete(topic: &str, record: &TargetRecord) -> Option<Diagnostic> {
     let (reason, cause) = match record.incomplete? {
@@ -72,29 +69,11 @@ pub(super) fn replaced(root: &str, noticed_ms: i64) -> Diagnostic {
     Diagnostic::note(message).with_kind(TARGET_REPLACED).with_occurrence(noticed_ms.to_string())
 }
 
-pub(super) fn bucket_missing(root: &str, connector: &str) -> Diagnostic {
-    let message = format!(
-        "{root} does not exist, so no table is known to be complete. Restore it, or create it again. If it then lacks \
-         .levada-target, all tables are written again"
-    );
-    let restart = Fix::Restart { connector: connector.to_owned() };
-
-    Diagnostic::degraded(message)
-        .with_kind(BUCKET_MISSING)
-        .with_series(BUCKET_SERIES)
-        .observed(new_occurrence())
-        .with_remedy(Remedy::fix("Once it exists, the sink resumes by itself. To retry at once, run", restart))
-}
-
 /// It names no topic, because it concerns those of the other tasks too. The worker gives each topic a gap of its own.
 pub(super) fn bucket_replaced(root: &str) -> Diagnostic {
     let message = format!("its bucket was missing, and {root} now lacks its earlier files");
-    Diagnostic::degraded(message).with_kind(DiagnosticKind::INCOMPLETE_FILES).observed(new_occurrence())
-}
-
-/// No earlier dismissal covers it (invariant 17).
-fn new_occurrence() -> String {
-    uuid::Uuid::new_v4().simple().to_string()
+    let occurrence = uuid::Uuid::new_v4().simple().to_string();
+    Diagnostic::degraded(message).with_kind(DiagnosticKind::INCOMPLETE_FILES).observed(occurrence)
 }
 
 pub(super) fn unchecked() -> Diagnostic {

@@ -25,7 +25,7 @@ use levada_connector_support::table::{self, OWNER_HEADER};
 use std::{
     collections::HashMap,
     sync::{
-        Arc,
+        Arc, Mutex,
         mpsc::{self, Receiver, RecvTimeoutError},
     },
     time::{Duration, Instant},
@@ -74,6 +74,7 @@ impl Ledger {
             folders: Folders::of(settings, config),
             keeps_table: table::is_selected(config),
             settings: Arc::clone(settings),
+            bucket_check: Mutex::default(),
         };
         Some(Self { sink: Arc::new(sink), columns: Columns::of(config), entries: HashMap::new() })
     }
@@ -306,9 +307,10 @@ impl Ledger {
         let place = entry.admission.place.clone();
         let record = record.clone();
         let folders = folders.clone();
+        let sink = Arc::clone(&self.sink);
         writers.inspect(&entry.admission.place, move |catalog, retry_policy| {
             let written = retry_policy.persist(|| {
-                bucket_watch::check(catalog, retry_policy.shared)?;
+                bucket_watch::check(&sink, catalog, retry_policy.shared)?;
                 permitted(folders.write(catalog, &place, &record), &mut Vec::new())
             });
             if let Err(error) = written {
@@ -365,7 +367,7 @@ impl Entry {
             let mut found = Vec::new();
             let outcome = retry_policy.persist(|| {
                 found.clear();
-                bucket_watch::check(catalog, retry_policy.shared)?;
+                bucket_watch::check(&admission.sink, catalog, retry_policy.shared)?;
                 admission.run(catalog, &mut found)
             });
 
