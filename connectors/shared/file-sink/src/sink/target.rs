@@ -130,6 +130,9 @@ impl RetryPolicy<'_> {
                 Err(error) if error.kind == ErrorKind::Retriable && self.wait_before_retry(error.message.clone()) => {}
                 other => {
                     self.clear_error();
+                    if let Err(error) = &other {
+                        self.shared.observe(error);
+                    }
                     return other;
                 }
             }

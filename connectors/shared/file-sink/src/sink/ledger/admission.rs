@@ -16,10 +16,7 @@ use crate::{
     },
 };
 use levada_connector_api::{Diagnostic, Result, TopicPartition, cluster::Cluster};
-use std::sync::Arc;
-
-/// Offset metadata is limited to 4096 bytes.
-const MAX_OWNER_CHARS: usize = 250;
+use std::sync::{Arc, Mutex};
 
 /// What all partitions of a task have in common.
 #[derive(Debug)]
@@ -31,6 +28,8 @@ pub(super) struct Sink {
     /// Whether it has `preset=table`.
     pub keeps_table: bool,
     pub settings: Arc<Settings>,
+    /// Held while a bucket that was missing is checked, so that no other thread writes a target record meanwhile.
+    pub bucket_check: Mutex<()>,
 }
 
 impl Sink {
@@ -225,7 +224,7 @@ impl Admission {
             id: uuid::Uuid::new_v4().simple().to_string(),
             cluster_id: self.sink.cluster.id.clone(),
             recoveries: self.author.recoveries,
-            owner: self.sink.name.chars().take(MAX_OWNER_CHARS).collect(),
+            owner: TargetRecord::owner_named(&self.sink.name),
             topic_id: self.topic_id.clone(),
             routed_topic: routed.map(|first| first.topic.to_string()),
             location,

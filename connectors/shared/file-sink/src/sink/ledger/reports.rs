@@ -69,6 +69,13 @@ pub(super) fn replaced(root: &str, noticed_ms: i64) -> Diagnostic {
     Diagnostic::note(message).with_kind(TARGET_REPLACED).with_occurrence(noticed_ms.to_string())
 }
 
+/// It names no topic, because it concerns those of the other tasks too. The worker gives each topic a gap of its own.
+pub(super) fn bucket_replaced(root: &str) -> Diagnostic {
+    let message = format!("its bucket was missing, and {root} now lacks its earlier files");
+    let occurrence = uuid::Uuid::new_v4().simple().to_string();
+    Diagnostic::degraded(message).with_kind(DiagnosticKind::INCOMPLETE_FILES).observed(occurrence)
+}
+
 pub(super) fn unchecked() -> Diagnostic {
     let message = "the sink lacks a permission to list its target, or to read or write .levada-target in it, so it may \
                    write records twice after a restore or under a new name; in a bucket, grant s3:ListBucket, \
