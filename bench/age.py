@@ -11,6 +11,8 @@ from typing import Any
 
 import pg8000.native
 
+import age_aims
+from age_aims import TOPIC
 from lake_costs import INTERVAL, KEPT_SNAPSHOTS, bucket_sink, create, iceberg_sink
 from measure import connect, cpu_seconds, daemon, figure, fresh, levada, median
 from verify import TABLE as WIDE_TABLE
@@ -18,20 +20,15 @@ from verify import TABLE as WIDE_TABLE
 # isort: split
 import iceberg_servers
 import postgres
-from iceberg_readers import Warehouse, duckdb_process, duckdb_query
+from iceberg_readers import Warehouse
 
-PARTS = ["read", "directory", "bucket", "memory"]
+PARTS = ["aims", "read", "directory", "bucket"]
 TARGETS = ["files", "history", "current"]
 # Current tables that get only the first read. They are queried at each age, so that the machine's load affects both sides.
 FRESH = "fresh"
-TOPIC = "bench.public.items"
-NARROW_TABLE = """CREATE TABLE items AS SELECT n::bigint AS id, n % 1000 AS qty FROM generate_series(1, {rows}) n;
-                  ALTER TABLE items ADD PRIMARY KEY (id); ANALYZE items"""
 # Deletes cost the same for each row however many columns are read, so the narrowest query is the worst case.
 QUERIES = {"query": "SELECT count(*), sum(qty), sum(price), max(note) FROM ", "one_sum": "SELECT sum(qty) FROM "}
 UPDATES_PER_COMMIT = 100
-# A process's CPU time has a resolution of 10 ms, so a query is repeated until it has used this much.
-QUERY_CPU_SECONDS = 0.5
 STALL_SECONDS = 300
 QUIET_SECONDS = 1
 # Otherwise a sink that has just committed leaves the next transaction until it is idle.
@@ -177,15 +174,7 @@ def query_cpu_seconds(pipeline: Pipeline, store: Store, target: str, select: str
     if target in ("files", "history"):
         query = pipeline.worker.get(f"/v1/connectors/{target}/sql").body["sql"] + select + "items"
     expected = None if target == FRESH else pipeline.server.sql(select + "items")
-
-    duckdb_query(store.warehouse(target), TOPIC, "SELECT 1")
-    before = cpu_seconds(duckdb_process().pid)
-    runs = 0
-    while (used := float(cpu_seconds(duckdb_process().pid) - before)) < QUERY_CPU_SECONDS:
-        (row,) = duckdb_query(store.warehouse(target), TOPIC, query).to_pylist()
-        assert expected in (None, "|".join(map(str, row.values()))), (target, row, expected)
-        runs += 1
-    return used / runs
+    return age_aims.query_cpu_seconds(store.warehouse(target), query, expected)
 
 
 def costs(pipeline: Pipeline, store: Store, target: str, requests: collections.Counter[str]) -> dict[str, float]:
@@ -267,21 +256,12 @@ def age_in_bucket(server: Any, options: argparse.Namespace) -> None:
         age(server, options, Store(url), requests)
 
 
-def memory(keys: int) -> None:
-    """The node's peak in the first read, and in an update after a restart, which rebuilds the index of the keys."""
-    sinks = {"current": Store().sink("current", 10_000)}
-    with database(NARROW_TABLE, keys) as server, loaded(server, keys, sinks) as pipeline:
-        first_read_mb = pipeline.node.peak_memory_mb()
-
-        pipeline.node.restart()
-        pipeline.update(min(keys, 10_000))
-        figure("age", what="memory", target="current", keys=keys, first_read_peak_mb=first_read_mb,
-               restart_peak_mb=pipeline.node.peak_memory_mb(), aim_mb=400)
-
-
 def main(options: argparse.Namespace) -> None:
     parts = set(options.age_parts)
-    if parts - {"memory"}:
+    if "aims" in parts:
+        age_aims.main(options)
+
+    if parts - {"aims"}:
         with database(WIDE_TABLE, options.rows) as server:
             if "read" in parts:
                 first_reads(server, options)
@@ -289,7 +269,3 @@ def main(options: argparse.Namespace) -> None:
                 age(server, options, Store(), collections.Counter())
             if "bucket" in parts:
                 age_in_bucket(server, options)
-
-    if "memory" in parts:
-        for keys in options.age_keys:
-            memory(keys)

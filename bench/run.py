@@ -13,6 +13,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import age  # noqa: E402
+import age_aims  # noqa: E402
 import checkpoints  # noqa: E402
 import clients  # noqa: E402
 import cold  # noqa: E402
@@ -91,11 +92,12 @@ def main():
     parser.add_argument("--shapes", nargs="+", choices=list(shapes.SHAPES), default=list(shapes.SHAPES), help="rows of the shapes section")
     parser.add_argument("--shape-size", type=float, default=1.0, help="factor for its numbers of tables, rows and seconds")
     parser.add_argument("--shape-databases", nargs="+", choices=shapes.DATABASES, default=shapes.DATABASES, help="its databases")
-    parser.add_argument("--age-parts", nargs="+", choices=age.PARTS, default=age.PARTS, help="parts of the age section")
+    parser.add_argument("--age-parts", nargs="+", choices=age.PARTS, default=["aims"], help="parts of the age section")
     parser.add_argument("--age-targets", nargs="+", choices=age.TARGETS, default=age.TARGETS, help="its targets")
     parser.add_argument("--ages", nargs="+", type=int, default=[300, 3000], help="commits after which it measures the targets")
-    parser.add_argument("--age-keys", nargs="+", type=int, default=[1_000_000, 20_000_000], help="keys for which it measures memory")
-    parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave out the peers, and the last release in the shapes section")
+    parser.add_argument("--age-aims", nargs="+", choices=list(age_aims.AIMS), default=list(age_aims.AIMS), help="rows of its aims")
+    parser.add_argument("--age-size", type=float, default=1.0, help="factor for their numbers of tables, rows and small commits")
+    parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave out the peers, and the last release in the shapes and age sections")
     options = parser.parse_args()
     profile = levada.BINARY.parent.name
     print(f"{os.cpu_count()} cores, {platform.platform()}, Cargo profile {profile}; MB and GB are 1e6 and 1e9 bytes", flush=True)

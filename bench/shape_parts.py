@@ -101,7 +101,7 @@ class Node:
     """A node with the source `shop` and, on request, the directory sink `lake`."""
 
     def __init__(self, binary: pathlib.Path) -> None:
-        library = sync_counter()
+        library = preloaded_library("count_syncs")
         self.sync_count = WORK / "shapes-syncs"
         self.sync_count.write_bytes(bytes(8))
 
@@ -181,9 +181,9 @@ def node(binary: pathlib.Path) -> Iterator[Node]:
 
 
 @functools.cache
-def sync_counter() -> pathlib.Path:
-    """Builds the library that counts syncs."""
-    library = pathlib.Path(WORK, "count_syncs.so")
+def preloaded_library(name: str) -> pathlib.Path:
+    """Builds a C file of this directory."""
+    library = pathlib.Path(WORK, f"{name}.so")
     library.parent.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, ROOT / "bench/count_syncs.c", "-ldl"], check=True)
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, ROOT / f"bench/{name}.c", "-ldl"], check=True)
     return library

@@ -5,6 +5,7 @@ LEVADA_EARLIER_BIN names its binary. A table at the end has the figures of both.
 import argparse
 import concurrent.futures
 import dataclasses
+import pathlib
 import time
 from collections.abc import Callable, Iterator
 
@@ -262,7 +263,7 @@ ALSO_FOR_MARIADB = ("trickle", "backlog")
 
 
 def print_side_by_side(results: dict[tuple[str, ...], dict[str, object]]) -> None:
-    """`results` has the figures of both builds, by shape, database, variant and name."""
+    """`results` has the figures of both builds, by their labels."""
     print(f"\n{'':<62}{LAST_RELEASE:>10}{'this':>10}")
     for labels, builds in results.items():
         values = (builds.get(build, "") for build in ("release", "this"))
@@ -270,11 +271,15 @@ def print_side_by_side(results: dict[tuple[str, ...], dict[str, object]]) -> Non
         print(f"{', '.join(filter(None, labels)):<62}{cells}")
 
 
-def main(options: argparse.Namespace) -> None:
+def compared_builds(options: argparse.Namespace) -> dict[str, pathlib.Path]:
     builds = {"this": levada.BINARY}
     if options.peer:
         builds = {"release": earlier_binary() or releases.binary(LAST_RELEASE, optimized=True), **builds}
+    return builds
 
+
+def main(options: argparse.Namespace) -> None:
+    builds = compared_builds(options)
     results: dict[tuple[str, ...], dict[str, object]] = {}
     for name in options.shapes:
         for kind in options.shape_databases if name in ALSO_FOR_MARIADB else ["postgres"]:

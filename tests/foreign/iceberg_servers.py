@@ -50,14 +50,13 @@ def listening(command, port, log_path):
         yield
 
 
-def s3_client(url):
+def s3_client(url, key=S3_KEY, secret=S3_SECRET):
     config = botocore.config.Config(retries={"max_attempts": 0}, request_checksum_calculation="when_required")
-    return boto3.client("s3", endpoint_url=url, region_name=S3_REGION, aws_access_key_id=S3_KEY, aws_secret_access_key=S3_SECRET, config=config)
+    return boto3.client("s3", endpoint_url=url, region_name=S3_REGION, aws_access_key_id=key, aws_secret_access_key=secret, config=config)
 
 
-def _create_bucket(port):
-    url = f"http://127.0.0.1:{port}"
-    client = s3_client(url)
+def create_bucket(url, *credentials):
+    client = s3_client(url, *credentials)
 
     def writable():
         with contextlib.suppress(botocore.exceptions.ClientError):
@@ -73,7 +72,7 @@ def _create_bucket(port):
 def moto(_directory):
     """Yields the address of moto, which serves S3 and Glue. Unlike the other stores, it needs no files."""
     with moto_forks.server() as port:
-        yield _create_bucket(port)
+        yield create_bucket(f"http://127.0.0.1:{port}")
 
 
 @contextlib.contextmanager
@@ -99,7 +98,7 @@ def seaweedfs(directory):
                *(f"-{name}={port}" for name, port in ports.items())]
     with _process(command, directory / "log"):
         _wait_for_port(ports["s3.port"], directory / "log")
-        yield _create_bucket(ports["s3.port"])
+        yield create_bucket(f"http://127.0.0.1:{ports['s3.port']}")
 
 
 @contextlib.contextmanager

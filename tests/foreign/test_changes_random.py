@@ -7,11 +7,14 @@ cause to be written again, and whether a truncation may precede them. `LEVADA_TE
 A second run has random keys and types on both databases, and reads the printed views. `LEVADA_TEST_SEEDS` is the number
 of its seeds.
 """
+import contextlib
+import functools
 import math
 import os
 import random
 import re
 import shutil
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -23,6 +26,7 @@ import pytest
 
 import admin
 import connect
+import iceberg_servers
 import levada
 import postgres
 from change_files import QUERY, download, eventually
@@ -51,6 +55,7 @@ class Directory:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.keys = {"path": "lake"}
+        self.current_keys: dict[str, str] = {}
         self.warehouse = Warehouse(str(path.with_name("current")))
 
     def copy_to(self, directory: Path) -> None:
@@ -63,8 +68,10 @@ class Directory:
 
 
 class Bucket:
-    def __init__(self, client: Any, name: str) -> None:
+    def __init__(self, client: Any, name: str, slow_store: SlowStore, slow_url: str) -> None:
         self.client = client
+        self.slow_store = slow_store
+        self.current_keys = {"iceberg.catalog.s3.endpoint": slow_url}
         self.name = name
         self.keys = {"connector.class": "S3Sink", "s3.bucket.name": name, "store.url": client.meta.endpoint_url,
                      "aws.access.key.id": "key", "aws.secret.access.key": "secret"}
@@ -76,6 +83,26 @@ class Bucket:
 
     def remove(self, name: Path) -> None:
         self.client.delete_object(Bucket=self.name, Key=str(name))
+
+
+class SlowStore:
+    """Delays the requests of the current tables, and notices when the commits of two tables overlap."""
+
+    def __init__(self, seed: int) -> None:
+        self.dice = random.Random(seed)
+        self.writing: list[str] = []
+        self.overlap = threading.Event()
+
+    def __call__(self, request: iceberg_servers.Request) -> Any:
+        written = re.findall(r"/public/(\w+)/metadata/snap-", request.path) if request.method == "PUT" else []
+        self.writing.extend(written)
+        if len(set(self.writing)) > 1:
+            self.overlap.set()
+
+        time.sleep(0.3 if written else self.dice.uniform(0, 0.06))
+        for table in written:
+            self.writing.remove(table)
+        return request.forward()
 
 
 class Run:
@@ -134,7 +161,7 @@ class Run:
         assert response.status == 201, response
 
     def create_current_sink(self) -> None:
-        response = self.rest.create(self.current, CURRENT | self.warehouse.sink_keys())
+        response = self.rest.create(self.current, CURRENT | self.warehouse.sink_keys() | self.target.current_keys)
         assert response.status == 201, response
 
     def number(self) -> int:
@@ -383,6 +410,28 @@ class Run:
         self.write(table)
         self.node.start()
 
+    def kill_within_round(self, _: str) -> None:
+        """In a bucket, the commits of several tables are certainly in flight or have just ended."""
+        def write_all() -> None:
+            for table in TABLES:
+                self.write(table)
+
+        def overlaps(store: SlowStore) -> bool:
+            write_all()
+            return store.overlap.wait(2)
+
+        for _attempt in range(3):
+            self.check()
+            if isinstance(self.target, Bucket):
+                self.target.slow_store.overlap.clear()
+                levada.wait_for(functools.partial(overlaps, self.target.slow_store), 120, "commits overlap")
+            else:
+                write_all()
+
+            time.sleep(self.dice.uniform(0, 0.5))
+            self.node.kill9()
+            self.node.start()
+
     def pause_beyond_retention(self, table: str) -> None:
         self.allow_truncation(table)
         cli(self.node, "connectors", "pause", self.sink, "--wait")
@@ -474,6 +523,7 @@ ALL: list[Step] = [
     Run.add_second_node, Run.restore, Run.change_column_list, Run.pause_beyond_retention,
     Run.migrate_harmlessly, Run.compact, Run.widen_column, Run.create_partition, Run.attach_partition,
     Run.truncate_partition, Run.rotate_partitions, Run.switch_over, Run.reject_source, Run.add_late_target,
+    Run.kill_within_round,
 ]
 SHORT: list[Step] = [Run.convert_column, Run.pause_beyond_retention]
 SLOW = [pytest.mark.slow, pytest.mark.timeout(3600)]
@@ -483,13 +533,18 @@ SLOW = [pytest.mark.slow, pytest.mark.timeout(3600)]
     pytest.param("directory", SHORT, 0, id="short"),
     pytest.param("directory", ALL, SEED, id="directory", marks=SLOW),
     pytest.param("bucket", ALL, SEED + 1, id="bucket", marks=SLOW),
+    pytest.param("bucket", [Run.kill_within_round] * 2, SEED, id="rounds", marks=SLOW),
 ])
 def test_complete_files_give_the_rows_and_keep_their_history(
     request: Any, site: Site, pg: postgres.Server, workers: Any, kind: str, steps: list[Step], seed: int,  # noqa: F811
 ) -> None:
     target: Directory | Bucket = Directory(site.directory / "lake")
     if kind == "bucket":
-        target = Bucket(request.getfixturevalue("store"), request.getfixturevalue("bucket"))
+        client, slow_store = request.getfixturevalue("store"), SlowStore(seed)
+        stack = contextlib.ExitStack()
+        request.addfinalizer(stack.close)
+        slow_url = stack.enter_context(iceberg_servers.proxy(client.meta.endpoint_url, slow_store))
+        target = Bucket(client, request.getfixturevalue("bucket"), slow_store, slow_url)
     run = Run(site, pg, target, workers, seed)
     run.check()
     run.check_rows_written_again()

@@ -148,6 +148,22 @@ def test_no_fault_of_a_commit_loses_or_duplicates_a_row(sinks, local, mode, part
         sink.delete()
 
 
+def test_a_throttling_catalog_only_slows_the_sink(sinks, local):
+    responses, lists = itertools.count(), []
+
+    def handle(request):
+        if request.is_commit:
+            lists.append(json.loads(request.body)["updates"][0]["snapshot"]["manifest-list"])
+        return request.forward() if next(responses) % 3 == 2 else Response(429)
+
+    with proxy(local.uri, handle) as uri:
+        sink = sinks(local, partitions=1).start({"iceberg.catalog.uri": uri})
+        sink.write(rows([1]))
+        assert len(lists) == 3 and len(set(lists)) == 1, "the same commit is sent again"
+        sink.check(rows([1]))
+        sink.delete()
+
+
 def test_a_table_that_is_upgraded_during_a_commit_continues(sinks, local):
     model, upgrades = Model(), []
 

@@ -6,8 +6,9 @@
 //! 3. `table` buffers the rows of one table and commits them. `index` finds the rows that they replace.
 //! 4. `offsets` are stored in the same commit, which makes delivery exactly once without a coordinator.
 //!
-//! `lane` keeps the failure of one table from stopping the others. With `preset=mirror`, `mirror` decides how a table follows
-//! its source. With `preset=changes`, `table::history` orders the changes, and `row::replacement` follows their types.
+//! `round` commits several tables at a time, and `lane` keeps the failure of one table from stopping the others.
+//! With `preset=mirror`, `mirror` decides how a table follows its source.
+//! With `preset=changes`, `table::history` orders the changes, and `row::replacement` follows their types.
 //! If that preset upserts, `table::current` keeps only the last change of each row.
 
 mod assignment;
@@ -28,6 +29,7 @@ mod mirror;
 mod offsets;
 mod preview;
 mod registration;
+mod round;
 mod route;
 mod row;
 mod schedule;

@@ -54,7 +54,8 @@ impl Topic {
     }
 }
 
-/// How the changes of a history are numbered. It outlasts the topic, and a reset of the offsets.
+/// How the changes of a history are numbered. It outlasts the topic, and a reset of the offsets. It is also
+/// read from an array.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Numbering {
     /// What is added to a record's offset.
@@ -66,7 +67,7 @@ pub(crate) struct Numbering {
     pub trailing: i64,
 }
 
-/// The cluster that has last written to a history.
+/// The cluster that has last written to a history. It is also read from an array.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
     pub cluster: String,
@@ -347,9 +348,19 @@ impl Offsets {
         self.topics.clear();
     }
 
-    /// The form for a snapshot's summary, with each position as an array. Earlier releases parse it too.
+    /// The form for a snapshot's summary, with arrays for structs, and without defaults. Earlier releases parse it too.
     fn short_form(&self) -> Json {
         let mut json = json!(self);
+        if let Some(fields) = json.as_object_mut() {
+            fields.retain(|_, value| *value != json!(0) && *value != json!(false));
+        }
+
+        if let Some(Numbering { base, end, trailing }) = self.numbering {
+            json["numbering"] = json!([base, end, trailing]);
+        }
+        if let Some(Origin { cluster, recoveries }) = &self.origin {
+            json["origin"] = json!([cluster, recoveries]);
+        }
         for (name, topic) in &self.topics {
             for (partition, Position { first, next, lost_until, .. }) in &topic.partitions {
                 let numbers: Vec<_> = [first, next].into_iter().chain(lost_until).collect();
@@ -382,6 +393,9 @@ mod tests {
         for partition in 0..100 {
             offsets.advance(&at(partition), Some("id"), 0, 12_345_678, Some(1_700_000_000_000));
         }
+        offsets.numbering = Some(Numbering { base: 1, end: 2, trailing: 3 });
+        offsets.origin = Some(Origin { cluster: "c".to_owned(), recoveries: 4 });
+
         let text = offsets.short_form().to_string();
         assert!(text.len() < 2000, "{}", text.len());
         assert_eq!(serde_json::from_str::<Offsets>(&text).unwrap().noting_losses(&offsets), offsets);

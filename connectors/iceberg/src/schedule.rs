@@ -14,6 +14,8 @@ pub(crate) struct Schedule {
     sooner: Option<Duration>,
     /// Commits in a row that left records waiting.
     incomplete_commits: u32,
+    /// How long the last round of commits took.
+    round: Duration,
 }
 
 impl Schedule {
@@ -31,12 +33,14 @@ impl Schedule {
     }
 
     pub(crate) fn is_due(&self, now: Instant, interval: Duration, is_stopping: bool) -> bool {
-        let wait = self.sooner.map_or(interval, |sooner| sooner.min(interval));
+        // The round lies within the interval. A slow one still leaves half of it for reading.
+        let reading = interval.saturating_sub(self.round).max(interval / 2);
+        let wait = self.sooner.map_or(reading, |sooner| sooner.min(reading));
         self.since.is_some_and(|since| is_stopping || now.saturating_duration_since(since) >= wait)
     }
 
-    pub(crate) fn succeeded(&mut self, now: Instant, is_complete: bool) {
-        let before = std::mem::take(self).incomplete_commits;
+    pub(crate) fn succeeded(&mut self, now: Instant, round: Duration, is_complete: bool) {
+        let before = std::mem::replace(self, Self { round, ..Self::default() }).incomplete_commits;
         if !is_complete {
             (self.since, self.sooner) = (Some(now), Some(WHILE_WAITING.delay(before)));
             self.incomplete_commits = before.saturating_add(1);
@@ -60,10 +64,15 @@ mod tests {
         schedule.buffered(|| start + Duration::from_secs(1));
         assert_eq!(first_due_ms(&schedule), Some(2000));
         for expected in [250, 500] {
-            schedule.succeeded(start, false);
+            schedule.succeeded(start, Duration::ZERO, false);
             assert_eq!(first_due_ms(&schedule), Some(expected));
         }
-        schedule.succeeded(start, true);
+        for (round_ms, expected) in [(500, 1500), (9000, 1000)] {
+            schedule.succeeded(start, Duration::from_millis(round_ms), true);
+            schedule.buffered(|| start);
+            assert_eq!(first_due_ms(&schedule), Some(expected));
+        }
+        schedule.succeeded(start, Duration::ZERO, true);
         assert!(first_due_ms(&schedule).is_none() && !schedule.is_due(start, Duration::ZERO, true));
     }
 }

@@ -7,9 +7,10 @@ use crate::{
     event::{Action, Event},
     index::Pages,
     lane::Lane,
+    round::{Rewind, Round, TABLES_AT_A_TIME},
     route::Router,
     schedule::Schedule,
-    table::{Maintainer, Services, TableSink},
+    table::{Maintainer, Services, TableSink, detached},
     upkeep::Upkeep,
     watch::Watch,
 };
@@ -19,7 +20,7 @@ use levada_connector_api::{
     block::{RecordRef, SinkBlock},
 };
 use levada_connector_support::problems::Problems;
-use levada_iceberg::catalog::Catalog;
+use levada_iceberg::{catalog::Catalog, parallel};
 use std::{
     collections::BTreeMap,
     ops::Bound,
@@ -34,7 +35,7 @@ const MAX_MISSING_TABLES: usize = 1024;
 /// After a round of commits with fewer records, the task has time to spare. It then waits for the maintenance of its
 /// tables for a moment, so that an idle table is usually maintained when the group's offsets advance.
 const SMALL_ROUND: usize = 10_000;
-const MAINTENANCE_WAIT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
+const MAINTENANCE_WAIT: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Within a partition, the clock is read only after this many rows, and for announcements.
 const RECORDS_PER_CLOCK_READ: usize = 64;
@@ -86,7 +87,7 @@ impl SinkTask for IcebergTask {
                 .open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
         };
         let pages = Arc::new(Pages::new(settings.spill_directory()));
-        let (names, directory, spare_indexes, status, stepped_at) = Default::default();
+        let (names, directory, spare_indexes, large_reads, status, stepped_at) = Default::default();
         let services = Arc::new(Services {
             settings,
             catalog,
@@ -95,6 +96,7 @@ impl SinkTask for IcebergTask {
             names,
             directory,
             spare_indexes,
+            large_reads,
             status,
             stepped_at,
         });
@@ -175,13 +177,6 @@ impl SinkTask for IcebergTask {
     fn version(&self) -> String {
         crate::VERSION.to_owned()
     }
-}
-
-/// A pending rewind after a table has lost committed records. A task can seek only in `open`, so it lowers the group's
-/// offsets and restarts.
-struct Rewind {
-    offsets: Vec<(Slot, i64)>,
-    message: String,
 }
 
 /// The range of [`Running::tables`] that a topic may feed.
@@ -336,6 +331,10 @@ impl Running {
                 )));
             }
         }
+        if self.services.settings.keys.is_history() && self.rewind.is_none() {
+            self.open_histories(records);
+        }
+
         // A preset creates and alters its tables here, which can take long with many of them.
         let mut reported_at = self.services.settings.keys.has_preset().then(Instant::now);
         for (done, record) in records.iter().enumerate() {
@@ -361,6 +360,52 @@ impl Running {
             }
         }
         Ok(())
+    }
+
+    /// Loads or creates the tables of a batch, several at a time. What fails here is repeated for the table's first
+    /// record, which reports the error.
+    fn open_histories(&mut self, records: &[RecordRef<'_>]) {
+        let services = &*self.services;
+        let mut firsts = BTreeMap::new();
+        for run in records.chunk_by(|one, other| one.shares_partition(*other)) {
+            let topic = run[0].original_topic();
+            let is_closed =
+                |lane: &Lane| lane.table.is_closed(services) && lane.outage.is_none() && !lane.is_skipping();
+            if !self.tables.get(topic).is_none_or(is_closed) {
+                continue;
+            }
+
+            let slot = self.assignment.find(topic, run[0].partition());
+            let Some(owned) = slot.and_then(|slot| self.assignment.get(slot)) else { continue };
+            let is_new = |record: &&RecordRef<'_>| record.offset() >= owned.next.max(owned.replay_end);
+            if let Some(first) = run.iter().filter(is_new).find(|record| !record.value().is_null()) {
+                firsts.entry(topic).or_insert(*first);
+            }
+        }
+        if firsts.len() < 2 {
+            return;
+        }
+
+        for (topic, first) in &firsts {
+            if !self.tables.contains_key(*topic)
+                && let Ok(table) = TableSink::history(topic, first.topic(), services)
+            {
+                self.tables.insert(Arc::clone(topic), Lane::new(table));
+            }
+        }
+
+        let lanes = self.tables.iter_mut();
+        let lanes = lanes.filter_map(|(topic, lane)| Some((lane, detached(&firsts.get(topic)?.unpack()))));
+        let (assignment, total) = (&self.assignment, firsts.len());
+        let _ = parallel::try_map(lanes.enumerate(), TABLES_AT_A_TIME, |(done, (lane, record))| {
+            services.report_step("loading", done, total);
+            let Ok(event) = Event::of(&record, &services.settings.keys) else { return Ok(()) };
+            match lane.table.open(&event, services, assignment) {
+                // While the catalog is unavailable, each remaining table would wait for its own timeout.
+                Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => Err(error),
+                _ => Ok(()),
+            }
+        });
     }
 
     fn put_record(&mut self, record: RecordRef<'_>) -> Result<()> {
@@ -456,8 +501,7 @@ impl Running {
             match failure {
                 Failure::Record(_) => rejection = rejection.or_else(|| Some(failure.of_table(table))),
                 Failure::Rewind(offsets) => {
-                    self.rewind =
-                        Some(Rewind { offsets, message: Failure::Rewind(Vec::new()).of_table(table).message });
+                    self.rewind = Some(Rewind::of_table(&table, offsets));
                     services.context.request_commit();
                     return Ok(None);
                 }
@@ -516,61 +560,36 @@ impl Running {
         if self.rewind.is_some() {
             return Ok(());
         }
-        let (services, started) = (&*self.services, Instant::now());
-        let (keeps_metadata, mut waits) = (self.tables.len() <= MAX_CACHED_TABLES, self.maintainer.is_idle());
+        let started = Instant::now();
+        let keeps_metadata = self.tables.len() <= MAX_CACHED_TABLES;
         let is_wanted = |lane: &Lane| {
             lane.is_retry_due(started) || (lane.outage.is_none() && is_due && lane.table.buffered_records() > 0)
         };
-        let mut lanes: Vec<_> = self.tables.iter_mut().filter(|(_, lane)| is_wanted(lane)).collect();
-        lanes.sort_by_key(|(_, lane)| lane.retry_at());
-        waits &= lanes.iter().map(|(_, lane)| lane.table.buffered_records()).sum::<usize>() < SMALL_ROUND;
-        let total = lanes.len();
-        for (done, (name, lane)) in lanes.into_iter().enumerate() {
-            services.report_step("committing", done, total);
-            let attempted = Instant::now();
-            let outcome = lane.commit(services, &self.assignment);
-            let name = &*lane.name(name);
-            if !keeps_metadata {
-                lane.table.release_metadata();
-            }
-            match outcome {
-                Ok(false) => {}
-                Ok(true) => {
-                    self.snapshots += 1;
-                    if maintains && !services.context.cancelled() && !crate::verify::is_being_read(name) {
-                        lane.table.maintain(&mut self.maintainer);
-                        // In tests, the order of all commits must not depend on the threads' timing.
-                        if cfg!(test) {
-                            self.maintainer.wait(MAINTENANCE_WAIT);
-                        }
-                    }
-                }
-                Err(Failure::Rewind(offsets)) => {
-                    self.rewind = Some(Rewind { offsets, message: Failure::Rewind(Vec::new()).of_table(name).message });
-                    return Ok(());
-                }
-                Err(failure) => {
-                    let error = failure.of_table(name);
-                    if !error::is_confined(&error) {
-                        return Err(error);
-                    }
-                    tracing::warn!(connector = services.context.connector(), %error, "commit failed; retrying");
-                    lane.fail(error, attempted, &services.settings.keys);
-                    // While the catalog is unavailable, each remaining table would wait for its own timeout. They come
-                    // first in the next round.
-                    if started.elapsed() >= services.settings.keys.commit_timeout {
-                        break;
-                    }
-                }
-            }
+        let lanes: Vec<_> = self.tables.iter_mut().filter(|(_, lane)| is_wanted(lane)).collect();
+        let is_small = lanes.iter().map(|(_, lane)| lane.table.buffered_records()).sum::<usize>() < SMALL_ROUND;
+        let waits = is_small && self.maintainer.is_idle();
+
+        let outcome = Round { services: &self.services, assignment: &self.assignment, keeps_metadata }.run(lanes);
+        self.snapshots += outcome.snapshots;
+        self.rewind = outcome.rewind;
+        if let Some(error) = outcome.error {
+            return Err(error);
+        }
+        if self.rewind.is_some() {
+            return Ok(());
+        }
+
+        if maintains {
+            self.maintain_tables();
         }
         if waits {
             self.maintainer.wait(MAINTENANCE_WAIT);
         }
+
         self.problems.set("request", Vec::new());
         self.report_outages();
         if is_due {
-            self.schedule.succeeded(Instant::now(), !self.has_committable());
+            self.schedule.succeeded(Instant::now(), started.elapsed(), !self.has_committable());
         }
         self.assignment.values_mut().for_each(|owned| owned.first_buffered = None);
         // These records belong to failing tables, or wait for the delete event of a key change.
@@ -580,6 +599,13 @@ impl Running {
             }
         }
         self.check_stopped()
+    }
+
+    /// Queues the steps of maintenance that are due.
+    fn maintain_tables(&mut self) {
+        if !self.services.context.cancelled() {
+            self.tables.values_mut().for_each(|lane| lane.table.maintain(&mut self.maintainer, &self.assignment));
+        }
     }
 
     /// Reads the records again that tables have skipped, if those tables work again.
@@ -640,12 +666,8 @@ impl Running {
         if is_due || (!is_stopping && self.tables.values().any(|lane| lane.is_retry_due(now))) {
             self.commit_tables(is_due, true)?;
         }
-        if !is_stopping {
-            for lane in self.tables.values_mut() {
-                lane.table.resume_maintenance(&mut self.maintainer);
-            }
-        }
         if self.rewind.is_none() {
+            self.maintain_tables();
             self.upkeep.run(&mut self.tables, &mut self.maintainer, &self.services, &self.assignment);
         }
         self.report_status();
@@ -735,9 +757,7 @@ impl Running {
         self.report_outages();
         let tables = || self.tables.iter().map(|(name, lane)| (name, &lane.table));
         let failed = self.maintainer.failures().into_iter().map(|error| {
-            Diagnostic::note(format!(
-                "compaction or snapshot expiry failed, and is tried again after the next commit: {error}"
-            ))
+            Diagnostic::note(format!("compaction or snapshot expiry failed, and is tried again later: {error}"))
         });
         let unerased = self.maintainer.failed_erasures();
         let findings = tables().flat_map(|(_, table)| table.findings()).chain(self.maintainer.unreadable());

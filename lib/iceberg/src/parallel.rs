@@ -5,13 +5,33 @@ use std::{
     num::NonZero,
     sync::{
         LazyLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread,
 };
 
 /// The number of small requests that are in flight at a time.
 pub const REQUESTS: usize = 32;
+
+/// The threads of all calls together. Calls are nested, so their widths would multiply (invariant 9).
+const MAX_HELPERS: usize = 128;
+static HELPERS: AtomicUsize = AtomicUsize::new(0);
+
+/// The permission for one thread.
+struct Helper;
+
+impl Helper {
+    fn reserve() -> Option<Self> {
+        let add = |count| (count < MAX_HELPERS).then_some(count + 1);
+        HELPERS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok().map(|_| Self)
+    }
+}
+
+impl Drop for Helper {
+    fn drop(&mut self) {
+        HELPERS.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 /// The number of threads for jobs that need much CPU time and memory.
 pub fn cores() -> usize {
@@ -41,9 +61,13 @@ pub fn run<T: Send, R: Send, E: Send>(
     };
     thread::scope(|scope| {
         let first = next();
-        for _ in 0..helpers {
+        for helper in std::iter::from_fn(Helper::reserve).take(helpers) {
+            let drain = &drain;
             // If no thread can be started, the others do its share.
-            let _ = thread::Builder::new().name("iceberg-io".to_owned()).spawn_scoped(scope, || drain(None));
+            let _ = thread::Builder::new().name("iceberg-io".to_owned()).spawn_scoped(scope, move || {
+                drain(None);
+                drop(helper);
+            });
         }
         drain(first);
     });

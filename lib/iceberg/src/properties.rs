@@ -12,7 +12,10 @@ const LEVEL: &str = "write.parquet.compression-level";
 const DEFAULT_METRICS: &str = "write.metadata.metrics.default";
 const COLUMN_METRICS: &str = "write.metadata.metrics.column.";
 const MAX_SNAPSHOT_AGE: &str = "history.expire.max-snapshot-age-ms";
-const MAX_SNAPSHOTS: &str = "levada.history.max-snapshots";
+/// The table property that limits the number of snapshots.
+pub const MAX_SNAPSHOTS: &str = "levada.history.max-snapshots";
+/// Its value in a new table.
+pub const DEFAULT_MAX_SNAPSHOTS: &str = "100";
 /// The table property with the share of deleted rows from which a data file is rewritten.
 pub const DELETED_PERCENT: &str = "levada.rewrite.deleted-percent";
 /// An erasure has deleted orphan files that were begun up to this time, so no commit may add such a file.
@@ -21,7 +24,7 @@ pub(crate) const ORPHAN_FENCE: &str = "levada.orphans.fence-ms";
 /// Adds the properties that keep a new table's metadata small, unless they are given.
 pub fn default_properties(given: &mut BTreeMap<String, String>) {
     let has_retention = given.keys().any(|key| key.starts_with("history.expire."));
-    let cap = (!has_retention).then_some((MAX_SNAPSHOTS, "100"));
+    let cap = (!has_retention).then_some((MAX_SNAPSHOTS, DEFAULT_MAX_SNAPSHOTS));
     for (key, value) in [(CODEC, "zstd"), (DELETE_OLD_METADATA, "true")].into_iter().chain(cap) {
         given.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
@@ -31,7 +34,7 @@ pub fn default_properties(given: &mut BTreeMap<String, String>) {
 pub fn check_properties(properties: &BTreeMap<String, String>) -> Result<()> {
     let properties = Properties(properties);
     properties.check_writing()?;
-    properties.previous_versions()?;
+    properties.previous_versions(0)?;
     properties.new_format_version()?;
     properties.deleted_percent()?;
     properties.retention().map(drop)
@@ -183,8 +186,10 @@ impl<'a> Properties<'a> {
         Ok(if self.enabled("commit.manifest-merge.enabled")? { count } else { u64::MAX })
     }
 
-    pub(crate) fn previous_versions(self) -> Result<usize> {
-        Ok(self.number("write.metadata.previous-versions-max")?.unwrap_or(100).max(1) as usize)
+    /// The length of the metadata log. A table that limits its `snapshots` has no use for the versions before them.
+    pub(crate) fn previous_versions(self, snapshots: usize) -> Result<usize> {
+        let default = if self.0.contains_key(MAX_SNAPSHOTS) { snapshots.clamp(10, 100) } else { 100 };
+        Ok(self.number("write.metadata.previous-versions-max")?.map_or(default, |count| count.max(1) as usize))
     }
 
     pub(crate) fn retention(self) -> Result<Retention> {

@@ -356,7 +356,7 @@ impl TableMetadata {
         let entry =
             MetadataLogEntry { metadata_file: previous_location.to_owned(), timestamp_ms: self.last_updated_ms };
         next.metadata_log.push(entry);
-        let kept = Properties(&next.properties).previous_versions()?;
+        let kept = Properties(&next.properties).previous_versions(next.snapshots.len())?;
         next.metadata_log.drain(..next.metadata_log.len().saturating_sub(kept));
         Ok(next)
     }

@@ -2,20 +2,11 @@
 
 use crate::config::Keys;
 use levada_connector_api::ConnectorError;
-use levada_iceberg::{DELETED_PERCENT, TableMetadata};
+use levada_iceberg::TableMetadata;
 use std::collections::BTreeMap;
 
 const KIND: &str = "levada.table-kind";
 const CURRENT: &str = "current";
-
-/// With more position deletes, a query of a few columns takes DuckDB over twice as long as without any.
-const DEFAULT_DELETED_PERCENT: &str = "2";
-
-/// Completes the properties of a new current table.
-pub(crate) fn add_properties(properties: &mut BTreeMap<String, String>) {
-    mark(properties);
-    properties.entry(DELETED_PERCENT.to_owned()).or_insert_with(|| DEFAULT_DELETED_PERCENT.to_owned());
-}
 
 /// Adds the mark. Each commit sets it, because a user may have created the table.
 pub(crate) fn mark(properties: &mut BTreeMap<String, String>) {

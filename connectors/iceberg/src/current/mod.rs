@@ -6,6 +6,6 @@ mod kind;
 mod loaded_keys;
 mod shape;
 
-pub(crate) use kind::{add_properties, check_kind, mark};
+pub(crate) use kind::{check_kind, mark};
 pub(crate) use loaded_keys::LoadedKeys;
 pub(crate) use shape::{Shape, action};

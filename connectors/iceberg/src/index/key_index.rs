@@ -85,6 +85,13 @@ impl KeyIndex {
         Ok(())
     }
 
+    /// Whether a lookup has to read more than a few small files.
+    pub(crate) fn lacks_much(&self, live: &LiveFiles) -> bool {
+        let new = || live.data.iter().map(|live| &live.file).filter(|file| !self.numbers.contains_key(&file.path));
+        new().map(|file| file.record_count).sum::<u64>() > SMALL_FILE_ROWS
+            || new().map(|file| file.size_bytes).sum::<u64>() > SMALL_FILE_BYTES
+    }
+
     /// The rows of `live` that have one of `keys`, which are sorted and distinct. The result is sorted by key. Where a key has
     /// several rows, the newest is last.
     pub(crate) fn find(

@@ -115,6 +115,7 @@ impl Target {
                 Ok(resent) => {
                     if let Some(committed) = resent {
                         has_committed = true;
+                        self.pacing.note_commit(&[]);
                         self.refresh(committed, services, assignment)?;
                     }
                     if self.buffer.operations.is_empty() {
@@ -319,10 +320,13 @@ impl Target {
         let overdue = if is_quiet { moves::overdue(&self.buffer.operations, &missing, limit) } else { Vec::new() };
         let settled = found.moved.keys().copied().chain(overdue).collect();
         let ready = moves::order(&mut self.buffer.operations, settled);
-        let (keys, started) = (plan::keys_to_find(&self.buffer.operations, ready), Instant::now());
+        let keys = plan::keys_to_find(&self.buffer.operations, ready);
         if keys.is_empty() {
             return Ok((ready, found));
         }
+
+        let _alone = self.index.lacks_much(&live).then(|| services.large_reads.lock());
+        let started = Instant::now();
         let progress = |done: u64, total: u64| {
             services.report_step("indexing", done as usize, total as usize);
             let limit = if services.context.cancelled() { Duration::from_secs(2) } else { MAX_INDEXING };
@@ -398,6 +402,7 @@ impl Target {
             draft.rows = None;
             draft.obsolete.extend(std::mem::take(&mut draft.data).iter().flat_map(Written::files).cloned());
             let rows = &wanted.1;
+            let _alone = (!rows.fills.is_empty()).then(|| services.large_reads.lock());
             let old_values = OldValues::read(rows, schema, table, &self.index, &services.settings.spill_directory())?;
             let (buffer, incomplete_column) = (&self.buffer, &self.incomplete_column);
             let (files, progress) = (Mutex::default(), &progress);

@@ -69,6 +69,21 @@ impl Binding {
 }
 
 impl TableSink {
+    /// Loads what the first change needs, unless that has been taken.
+    pub(super) fn prepare_binding(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let is_needed = self.awaits_binding(services);
+        let Some(target) = self.target.as_mut().filter(|_| is_needed) else { return Ok(()) };
+
+        target.reload(services, assignment)?;
+        is_empty(target).map(drop)
+    }
+
+    /// Whether the next change has to load the released metadata.
+    pub(super) fn awaits_binding(&self, services: &Services) -> bool {
+        let is_released = self.target.as_ref().is_some_and(|target| target.table.is_none());
+        is_released && services.settings.keys.is_current() && self.binding.schema.is_none()
+    }
+
     /// Buffers the operations of a change row.
     pub(super) fn buffer_change(
         &mut self,

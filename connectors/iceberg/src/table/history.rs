@@ -227,7 +227,11 @@ fn require_acceptance(token: &str, connector: &str, settings: &Settings) -> Resu
 /// A column that was replaced after a sink's last commit of changes.
 fn replaced_since_last_write(metadata: &TableMetadata, branch: &str) -> Option<String> {
     let has_offsets = |snapshot: &&Snapshot| snapshot.summary.keys().any(|name| offsets::is_key(name));
-    let written = offsets::history(metadata, branch).find(has_offsets)?;
+    // If that commit has expired, the rewrite that has followed it has its schema.
+    let written = offsets::history(metadata, branch).find(has_offsets).or_else(|| {
+        offsets::last_writer(metadata, branch)?;
+        offsets::history(metadata, branch).last()
+    })?;
     let old = metadata.schemas.iter().find(|schema| Some(schema.schema_id) == written.schema_id)?;
     replaced_column(old, metadata.schema().ok()?)
 }

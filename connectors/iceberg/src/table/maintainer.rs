@@ -1,6 +1,6 @@
-//! Maintains a task's tables on a second thread, in the order in which they asked, so that every table gets its turn.
+//! Maintains a task's tables on a few threads, in the order in which they asked, so that every table gets its turn.
 
-use super::{Services, now_ms, target::Target};
+use super::{Services, now_ms, policy::Policy, target::Target};
 use crate::{erasure::FailedErasure, kinds::DATA_FILE_MISSING};
 use levada_connector_api::Diagnostic;
 use levada_iceberg::{
@@ -11,7 +11,7 @@ use levada_iceberg::{
 use levada_table_sync::resync_remedy;
 use parking_lot::{Condvar, Mutex};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
@@ -21,6 +21,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The tables that are maintained at a time. Most steps only wait for the store.
+const MAX_THREADS: usize = 8;
 /// The maximum input of one compaction, apart from a larger file that is mostly deleted.
 const MAX_REWRITE_BYTES: u64 = 64 << 20;
 /// How often a table is searched for orphan files.
@@ -28,12 +30,7 @@ const ORPHAN_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// A failed erasure is tried again after this time at the latest.
 const ERASURE_RETRY: Duration = Duration::from_secs(60);
 
-/// How long a replaced snapshot stays readable, even if a backlog causes many commits. With short intervals, half an
-/// hour would be so many snapshots that they slow every commit.
-fn grace_ms(commit_interval: Duration) -> i64 {
-    if commit_interval >= Duration::from_secs(60) { 30 * 60_000 } else { 60_000 }
-}
-
+#[derive(Clone)]
 struct Job {
     ident: TableIdent,
     branch: String,
@@ -42,6 +39,8 @@ struct Job {
     topic: Option<Arc<str>>,
     /// The table as of its last commit, unless the task keeps no metadata.
     table: Option<Table>,
+    /// Whether the job has waited, so that `table` may be out of date.
+    is_stale: bool,
     turn: Arc<Mutex<()>>,
     /// Whether deleted rows are erased after the step.
     erases: bool,
@@ -51,7 +50,11 @@ struct Job {
 struct State {
     /// At most one job for each table.
     queue: VecDeque<Job>,
-    is_running: bool,
+    /// The tables that have a step in progress.
+    running: BTreeSet<TableIdent>,
+    threads: usize,
+    /// When each table of a preset has work again without a commit, until the task takes note of that.
+    next_steps_ms: BTreeMap<TableIdent, i64>,
     failures: BTreeMap<TableIdent, String>,
     /// The report of each table that lacks a data file.
     unreadable: BTreeMap<TableIdent, Diagnostic>,
@@ -67,6 +70,14 @@ struct State {
 }
 
 impl State {
+    /// A table that is already queued keeps its place.
+    fn push(&mut self, job: Job) {
+        match self.queue.iter_mut().find(|queued| queued.ident == job.ident) {
+            Some(queued) => *queued = Job { erases: job.erases || queued.erases, ..job },
+            None => self.queue.push_back(job),
+        }
+    }
+
     fn is_erasure_due(&self, table: &TableIdent, limit: Duration, now: Instant) -> bool {
         let mut interval = limit / 3;
         if self.failed_erasures.contains_key(table) {
@@ -92,22 +103,24 @@ struct Shared {
     services: Arc<Services>,
     state: Mutex<State>,
     idle: Condvar,
+    large_merges: Mutex<()>,
     is_stopped: AtomicBool,
 }
 
-/// The queue of one task. Its thread exists only while there is work.
+/// The queue of one task. Its threads exist only while there is work.
 pub(crate) struct Maintainer {
     shared: Arc<Shared>,
-    thread: Option<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl Maintainer {
     pub(crate) fn new(services: Arc<Services>) -> Self {
-        let shared = Shared { services, state: Mutex::default(), idle: Condvar::new(), is_stopped: false.into() };
-        Self { shared: Arc::new(shared), thread: None }
+        let (state, idle, large_merges, is_stopped) = Default::default();
+        let shared = Shared { services, state, idle, large_merges, is_stopped };
+        Self { shared: Arc::new(shared), threads: Vec::new() }
     }
 
-    /// Queues one step for a table. A table that is already queued keeps its place.
+    /// Queues one step for a table.
     pub(super) fn request(&mut self, target: &Target) {
         self.enqueue(target, false);
     }
@@ -127,38 +140,53 @@ impl Maintainer {
         if (!settings.keys.rewrite && !settings.expires()) || target.is_reloading() {
             return;
         }
+
+        let mut state = self.shared.state.lock();
+        let is_stale = state.threads == MAX_THREADS || state.running.contains(&target.ident);
         let job = Job {
             ident: target.ident.clone(),
             branch: target.branch.clone(),
             uuid: target.uuid.clone(),
             topic: target.history.as_ref().map(|history| Arc::clone(&history.topic)),
             table: target.table.clone(),
+            is_stale,
             turn: target.turns.lock(),
             erases,
         };
-        let mut state = self.shared.state.lock();
         if erases {
             state.erased_at.insert(job.ident.clone(), Instant::now());
         }
-        match state.queue.iter().position(|queued| queued.ident == job.ident) {
-            Some(index) => state.queue[index] = Job { erases: erases || state.queue[index].erases, ..job },
-            None => state.queue.push_back(job),
-        }
-        if !state.is_running {
+        state.push(job);
+
+        if !is_stale {
             let shared = Arc::clone(&self.shared);
+            self.threads.retain(|thread| !thread.is_finished());
             // If no thread can be started, the next request tries again.
-            self.thread = thread::Builder::new().name("iceberg-maintain".to_owned()).spawn(move || shared.work()).ok();
-            state.is_running = self.thread.is_some();
+            if let Ok(thread) = thread::Builder::new().name("iceberg-maintain".to_owned()).spawn(move || shared.work())
+            {
+                self.threads.push(thread);
+                state.threads += 1;
+            }
+        }
+
+        // In tests, the order of all commits must not depend on the threads' timing.
+        if cfg!(test) {
+            self.shared.idle.wait_while(&mut state, |state| state.threads > 0);
         }
     }
 
+    /// When the last step has found that the table needs another, if that is not known to the caller yet.
+    pub(super) fn take_next_step_ms(&self, table: &TableIdent) -> Option<i64> {
+        self.shared.state.lock().next_steps_ms.remove(table)
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
-        !self.shared.state.lock().is_running
+        self.shared.state.lock().threads == 0
     }
 
     /// Waits until the queue is empty, for at most `limit`.
     pub(crate) fn wait(&self, limit: Duration) {
-        self.shared.idle.wait_while_for(&mut self.shared.state.lock(), |state| state.is_running, limit);
+        self.shared.idle.wait_while_for(&mut self.shared.state.lock(), |state| state.threads > 0, limit);
     }
 
     /// The error of each table whose last step failed.
@@ -184,7 +212,7 @@ impl Maintainer {
 impl Drop for Maintainer {
     fn drop(&mut self) {
         self.shared.is_stopped.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
+        for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
     }
@@ -195,13 +223,17 @@ impl Shared {
         self.is_stopped.load(Ordering::Relaxed) || self.services.context.cancelled()
     }
 
+    /// Only a preset paces its steps. Otherwise a step that keeps failing would be repeated without a pause.
+    fn has_timers(&self) -> bool {
+        self.services.settings.keys.has_preset()
+    }
+
     fn work(&self) {
-        let mut was_waiting = false;
         while let Some(job) = self.next_job() {
             let ident = job.ident.clone();
             let erases = job.erases;
             // A failure loses no data, so it is only reported.
-            let failure = match catch_unwind(AssertUnwindSafe(|| self.maintain_and_check(job, was_waiting))) {
+            let failure = match catch_unwind(AssertUnwindSafe(|| self.maintain_and_check(job))) {
                 // A table that is gone was renamed, or else its next commit reports that.
                 Ok(Ok(()) | Err(Error::Cancelled | Error::Catalog(CatalogError::NotFound(_)))) => None,
                 Ok(Err(error)) => Some(format!("table {ident}: {error}")),
@@ -210,26 +242,35 @@ impl Shared {
             if let Some(error) = &failure {
                 tracing::warn!(connector = self.services.context.connector(), error, "table maintenance failed");
             }
-            self.state.lock().note_outcome(ident, erases, failure);
-            was_waiting = true;
+
+            let mut state = self.state.lock();
+            if failure.is_some() && self.has_timers() {
+                state.next_steps_ms.insert(ident.clone(), now_ms());
+            }
+            state.running.remove(&ident);
+            state.note_outcome(ident, erases, failure);
         }
     }
 
     fn next_job(&self) -> Option<Job> {
         let mut state = self.state.lock();
-        let job = state.queue.pop_front().filter(|_| !self.is_cancelled());
-        if job.is_none() {
-            state.is_running = false;
+        // The thread that is busy with a table takes its next job afterwards.
+        let free = state.queue.iter().position(|job| !state.running.contains(&job.ident));
+        let Some(job) = free.filter(|_| !self.is_cancelled()).and_then(|index| state.queue.remove(index)) else {
+            state.threads -= 1;
             self.idle.notify_all();
-        }
-        job
+            return None;
+        };
+
+        state.running.insert(job.ident.clone());
+        Some(job)
     }
 
-    fn maintain_and_check(&self, job: Job, was_waiting: bool) -> Result<(), Error> {
+    fn maintain_and_check(&self, job: Job) -> Result<(), Error> {
         let ident = job.ident.clone();
         let branch = job.branch.clone();
         let topic = job.topic.clone();
-        let outcome = self.maintain(job, was_waiting);
+        let outcome = self.maintain(job);
 
         let was_unreadable = self.state.lock().unreadable.contains_key(&ident);
         if was_unreadable || matches!(outcome, Err(Error::Storage(StorageError::NotFound { .. }))) {
@@ -262,10 +303,10 @@ impl Shared {
         }))
     }
 
-    fn maintain(&self, job: Job, was_waiting: bool) -> Result<(), Error> {
+    fn maintain(&self, mut job: Job) -> Result<(), Error> {
         let (catalog, settings) = (&*self.services.catalog, &self.services.settings);
-        let mut table = match job.table {
-            Some(table) if !was_waiting && !job.erases => table,
+        let mut table = match job.table.take() {
+            Some(table) if !job.is_stale && !job.erases => table,
             known => {
                 let loaded = catalog.load_table(&job.ident)?;
                 // If the table was replaced, the next commit reports that.
@@ -286,6 +327,7 @@ impl Shared {
             self.state.lock().searched_at.insert(job.ident.clone(), Instant::now());
         }
         let undeleted = Arc::clone(self.state.lock().undeleted.entry(job.ident.clone()).or_default());
+        let Policy { grace_ms, max_snapshots, deleted_share } = Policy::of(&table.metadata().properties, settings);
         let options = Maintenance {
             branch: &job.branch,
             now_ms: now_ms(),
@@ -293,22 +335,33 @@ impl Shared {
             // parent snapshot instead.
             summary: BTreeMap::new(),
             rewrite: settings.keys.rewrite,
+            deleted_share,
             expire: settings.expires(),
-            grace_ms: grace_ms(settings.keys.commit_interval),
+            max_snapshots,
+            grace_ms,
             remove_orphans,
             erasure: None,
             must_delete: settings.keys.erase_within_ms.is_some(),
             undeleted: Some(&undeleted),
             turn: Some(&job.turn),
+            large_merges: Some(&self.large_merges),
             max_rewrite_bytes: MAX_REWRITE_BYTES,
             cancelled: &|| self.is_cancelled(),
         };
-        table.maintain(catalog, &job.ident, &options)?;
+        let done = table.maintain(catalog, &job.ident, &options)?;
 
-        match settings.keys.erase_within_ms {
-            Some(limit_ms) if job.erases => self.erase(&mut table, &job.ident, options, limit_ms),
-            _ => Ok(()),
+        if let Some(limit_ms) = settings.keys.erase_within_ms.filter(|_| job.erases) {
+            self.erase(&mut table, &job.ident, options.clone(), limit_ms)?;
         }
+
+        if done.is_partial {
+            self.state.lock().push(Job { is_stale: true, erases: false, ..job.clone() });
+        } else if self.has_timers()
+            && let Some(at_ms) = table.next_step_ms(&options)?
+        {
+            self.state.lock().next_steps_ms.insert(job.ident.clone(), at_ms);
+        }
+        Ok(())
     }
 
     fn erase(

@@ -16,6 +16,7 @@ mod moves;
 mod pacing;
 mod pending;
 mod plan;
+mod policy;
 mod rename;
 mod services;
 mod sink;

@@ -1,8 +1,9 @@
-//! A commit whose outcome is unknown. It is sent again unchanged, so that retries leave no further files behind.
+//! A commit whose outcome is unknown. It is sent again with the same files, so that retries leave no others behind.
 
 use levada_iceberg::{
     DataFile, Snapshot, Staged, Table, TableUpdate,
     catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
+    now_ms,
 };
 use std::time::{Duration, Instant};
 
@@ -25,9 +26,11 @@ impl Pending {
         catalog: &dyn Catalog,
         ident: &TableIdent,
     ) -> Result<Option<LoadedTable>, CatalogError> {
-        let Some(pending) = slot.take().filter(|pending| pending.since.elapsed() < MAX_AGE) else { return Ok(None) };
-        let (commit, metadata) = (&pending.staged.commit, table.metadata());
-        let Some(TableUpdate::AddSnapshot { snapshot }) = commit.updates.first() else { return Ok(None) };
+        let Some(mut pending) = slot.take().filter(|pending| pending.since.elapsed() < MAX_AGE) else {
+            return Ok(None);
+        };
+        let (commit, metadata) = (&mut pending.staged.commit, table.metadata());
+        let Some(TableUpdate::AddSnapshot { snapshot }) = commit.updates.first_mut() else { return Ok(None) };
         if metadata.last_sequence_number >= snapshot.sequence_number {
             if has_failed(snapshot, &metadata.snapshots) {
                 table.delete_files(&pending.files);
@@ -38,6 +41,9 @@ impl Pending {
         if commit.requirements.iter().any(|requirement| requirement.check(metadata).is_err()) {
             return Ok(None);
         }
+
+        // Queries have begun with its parent until now.
+        snapshot.timestamp_ms = snapshot.timestamp_ms.max(now_ms());
         let outcome = catalog.commit(ident, &commit.requirements, &commit.updates);
         if matches!(outcome, Err(CatalogError::Unknown(_) | CatalogError::Unavailable(_))) {
             *slot = Some(pending);

@@ -31,6 +31,8 @@ pub(crate) struct Services {
     /// The key indexes of mirrored tables whose topics were revoked, by table UUID and with the ids of their id columns.
     /// Every new topic causes a rebalance, after which most topics return.
     pub spare_indexes: Mutex<BTreeMap<String, (Vec<i32>, KeyIndex)>>,
+    /// Held by the one commit at a time that reads large files, which takes memory beyond its buffer.
+    pub large_reads: Mutex<()>,
     /// The task's last report between commits.
     pub status: Mutex<Progress>,
     /// When a step was last reported.

@@ -291,6 +291,35 @@ impl TableSink {
         Ok(())
     }
 
+    /// Whether the next event has to wait for the catalog.
+    pub(crate) fn is_closed(&self, services: &Services) -> bool {
+        self.is_stale || self.target.is_none() || self.awaits_binding(services)
+    }
+
+    /// Loads the table, or creates it for an event.
+    pub(crate) fn open(
+        &mut self,
+        event: &Event<'_>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let keys = &services.settings.keys;
+        self.load(services, assignment)?;
+        if self.target.is_some() {
+            return self.prepare_binding(services, assignment);
+        }
+
+        if !keys.auto_create {
+            let reason = "it does not exist; create it, or set iceberg.tables.auto-create-enabled=true";
+            return Err(if keys.dynamic {
+                Rejection::new(reason).into()
+            } else {
+                ConnectorError::retriable(reason).into()
+            });
+        }
+        if event.has_row() { self.create(event, services, assignment) } else { Ok(()) }
+    }
+
     /// Buffers an event's operation, unless the table has that record already.
     pub(crate) fn accept(
         &mut self,
@@ -300,19 +329,8 @@ impl TableSink {
         assignment: &Assignment,
     ) -> Result<(), Failure> {
         let keys = &services.settings.keys;
-        self.load(services, assignment)?;
-        if self.target.is_none() {
-            if !keys.auto_create {
-                let reason = "it does not exist; create it, or set iceberg.tables.auto-create-enabled=true";
-                return Err(if keys.dynamic {
-                    Rejection::new(reason).into()
-                } else {
-                    ConnectorError::retriable(reason).into()
-                });
-            }
-            if event.has_row() {
-                self.create(event, services, assignment)?;
-            }
+        if self.is_closed(services) {
+            self.open(event, services, assignment)?;
         }
         if self.has_record(event.record, slot, assignment)? {
             return Ok(());
@@ -398,7 +416,7 @@ impl TableSink {
         default_properties(&mut properties);
 
         let (schema, spec) = if settings.keys.is_current() {
-            current::add_properties(&mut properties);
+            current::mark(&mut properties);
             let schema = following::create(event.row, Shape::of(event, settings)?.old_row(settings), &settings.keys)?;
             let spec = schema::partition_spec(&schema, &settings.keys, &self.settings)?;
             (schema, spec)
@@ -745,20 +763,22 @@ impl TableSink {
         }
     }
 
-    /// Queues a step of maintenance, or postpones it.
-    pub(crate) fn maintain(&mut self, maintainer: &mut Maintainer) {
-        if let Some(target) = &mut self.target
-            && target.pacing.admits_step(Instant::now())
-        {
-            maintainer.request(target);
+    /// Queues a step of maintenance if one is due, which can be so in an idle table too.
+    pub(crate) fn maintain(&mut self, maintainer: &mut Maintainer, assignment: &Assignment) {
+        let Some(target) = &mut self.target else { return };
+        if let Some(at_ms) = maintainer.take_next_step_ms(&target.ident) {
+            target.pacing.want(at_ms);
         }
-    }
 
-    /// Queues a postponed step if it is due, so that a table that has become idle is merged too.
-    pub(crate) fn resume_maintenance(&mut self, maintainer: &mut Maintainer) {
-        let is_postponed = self.target.as_ref().is_some_and(|target| target.pacing.is_postponed());
-        if is_postponed && !crate::verify::is_being_read(&self.ident.to_string()) {
-            self.maintain(maintainer);
+        let now_ms = super::now_ms();
+        if !target.pacing.is_due(now_ms) || crate::verify::is_being_read(&self.ident.to_string()) {
+            return;
+        }
+
+        target.pacing.note_step(now_ms);
+        // A history outlives its partition, and then belongs to another task.
+        if !assignment.of_topic(target.only_topic()).is_empty() {
+            maintainer.request(target);
         }
     }
 }

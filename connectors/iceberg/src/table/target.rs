@@ -4,6 +4,7 @@ use super::{
     Services,
     buffer::Buffer,
     history::{History, Loss},
+    now_ms,
     pacing::Pacing,
     pending::Pending,
     turns::Turns,
@@ -22,7 +23,7 @@ use crate::{
 use levada_connector_api::{ConnectorError, Diagnostic, TopicPartition};
 use levada_iceberg::{
     Partitioner, Table, TableMetadata,
-    catalog::{CatalogConfig, CatalogError, LoadedTable, TableIdent},
+    catalog::{CatalogError, LoadedTable, TableIdent},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -112,9 +113,8 @@ impl Target {
         }
 
         let keys = &services.settings.keys;
-        let is_paced = keys.has_preset() && CatalogConfig::local_directory(&loaded.metadata.location).is_none();
         Ok(Self {
-            pacing: if is_paced { Pacing::in_bucket(keys.commit_interval) } else { Pacing::default() },
+            pacing: if keys.has_preset() { Pacing::paced(keys.commit_interval, now_ms()) } else { Pacing::default() },
             fingerprint: fingerprint(&ident, &settings.branch),
             turns: Turns::of(uuid),
             ident,

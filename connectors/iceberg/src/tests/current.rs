@@ -1,12 +1,16 @@
 //! With `preset=changes` and upserts, a table has the current rows through any change of its key and its columns.
 
-use super::fixture::{TABLE, TOPIC, UNCHANGED, Warehouse};
+use super::{
+    faults::Fault,
+    fixture::{TABLE, TOPIC, UNCHANGED, Warehouse, ident},
+};
 use crate::connector::IcebergSink;
 use levada_connector_api::{
-    Schema, SchemaType, SinkConnector, SinkRecord, Value,
+    Schema, SchemaType, SinkConnector, SinkRecord, TopicPartition, Value,
     testkit::{GroupOffsets, SinkRun, record},
 };
-use std::sync::Arc;
+use levada_iceberg::catalog::CatalogError;
+use std::sync::{Arc, Barrier};
 
 const UPSERT: &str = "iceberg.tables.upsert-mode-enabled";
 const KEYS: [(&str, &str); 7] = [
@@ -209,6 +213,33 @@ fn s3_tables_expires_its_own_snapshots() {
         warehouse.snapshots(TABLE).contains(&first)
     });
     assert_eq!(has_first_snapshot, [false, true]);
+}
+
+#[test]
+fn tables_are_created_and_committed_at_the_same_time_and_a_failure_holds_back_only_its_offset() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let partitions = ["a", "b", "c"].map(|topic| TopicPartition { topic: topic.into(), partition: 0 });
+    let mut run = warehouse.task(&KEYS);
+    run.open(&partitions, &partitions, &group).unwrap();
+
+    *warehouse.catalog.creations.lock() = Some(Arc::new(Barrier::new(3)));
+    let row = &changes(&["r id id=1"])[0];
+    let records = partitions
+        .each_ref()
+        .map(|it| SinkRecord { key: row.key.clone(), ..record(&it.topic, 0, 0, row.value.clone()) });
+    run.put(&records).unwrap();
+
+    *warehouse.catalog.broken.lock() = Some((ident("db.b"), CatalogError::Unavailable("down".to_owned())));
+    let commits = Arc::new(Barrier::new(2));
+    for barrier in [Arc::clone(&commits), commits] {
+        warehouse.catalog.inject(Fault::Race(Box::new(move || {
+            barrier.wait();
+        })));
+    }
+    run.commit(&mut group).unwrap();
+
+    assert_eq!(["db.a", "db.b", "db.c"].map(|table| warehouse.rows(table).len()), [1, 0, 1]);
+    assert_eq!(partitions.map(|it| group.get(&it).map_or(0, |(offset, _)| *offset)), [1, 0, 1]);
 }
 
 #[test]

@@ -5,7 +5,12 @@ use levada_iceberg::{
     catalog::{Catalog, CatalogError, HadoopCatalog, LoadedTable, NewTable, TableIdent},
 };
 use parking_lot::Mutex;
-use std::{collections::VecDeque, fmt, fs, path::Path};
+use std::{
+    collections::VecDeque,
+    fmt, fs,
+    path::Path,
+    sync::{Arc, Barrier},
+};
 
 /// What happens to one commit.
 pub(super) enum Fault {
@@ -33,6 +38,8 @@ pub(super) struct FaultyCatalog {
     pub interrupts_renames: Mutex<bool>,
     /// How often the tables were listed.
     pub listings: Mutex<usize>,
+    /// Each creation of a table waits here for the others.
+    pub creations: Mutex<Option<Arc<Barrier>>>,
     delayed: Mutex<Option<Request>>,
 }
 
@@ -44,6 +51,7 @@ impl FaultyCatalog {
             broken: Mutex::default(),
             interrupts_renames: Mutex::default(),
             listings: Mutex::default(),
+            creations: Mutex::default(),
             delayed: Mutex::default(),
         }
     }
@@ -102,6 +110,10 @@ impl Catalog for FaultyCatalog {
     }
 
     fn create_table(&self, table: &TableIdent, new: &NewTable) -> Result<LoadedTable, CatalogError> {
+        let barrier = self.creations.lock().clone();
+        if let Some(barrier) = barrier {
+            barrier.wait();
+        }
         self.inner.create_table(table, new)
     }
 

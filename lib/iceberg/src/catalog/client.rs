@@ -16,6 +16,7 @@ use levada_http::{
 use levada_s3::{AssumeRole, CredentialSource, RequestSigner};
 use std::{
     fmt,
+    hash::{BuildHasher, RandomState},
     sync::{
         Arc,
         mpsc::{self, RecvTimeoutError},
@@ -30,6 +31,9 @@ const MAX_RESPONSE_BYTES: usize = 128 * 1024 * 1024;
 /// Attempts of a read after the first.
 const RETRIES: u32 = 2;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+/// A request that the catalog declines for now is sent again for this long.
+const THROTTLED_FOR: Duration = Duration::from_secs(20);
+const THROTTLED_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Time after which a request is reported as stalled (invariant 11).
 const STALL: Duration = Duration::from_secs(8);
 /// The time that a request may still take after its task is told to stop, so that a last commit can succeed.
@@ -141,7 +145,7 @@ impl CatalogClient {
         Ok(Self { http, authenticator, signer, google, key_group, classify, runtime: Some(runtime), observer })
     }
 
-    /// Returns the body of a successful response. Only a read is retried.
+    /// Returns the body of a successful response. Unless the catalog throttles it, only a read is retried.
     pub(super) fn send(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<Bytes, CatalogError> {
         let (mut retries, is_read) = (0, request.method == Method::GET || request.effect == Effect::Read);
         loop {
@@ -156,6 +160,34 @@ impl CatalogClient {
     }
 
     fn send_once(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<Bytes, CatalogError> {
+        let (started, mut retries) = (Instant::now(), 0);
+        let mut response = self.authenticated_exchange(request, headers)?;
+        while self.is_throttled(&response) && started.elapsed() < THROTTLED_FOR && !self.observer.cancelled() {
+            let random = f64::from(RandomState::new().hash_one(retries) as u32) / f64::from(u32::MAX);
+            thread::sleep(THROTTLED_BACKOFF.delay_with_equal_jitter(retries, random));
+            retries += 1;
+            response = self.authenticated_exchange(request, headers)?;
+        }
+
+        if !response.status.is_success() {
+            return Err((self.classify)(request.operation, request.effect, &response));
+        }
+        if response.cut {
+            return Err(request.effect.undecided(format!(
+                "{} failed: the catalog's response exceeds {MAX_RESPONSE_BYTES} bytes; expire the table's old snapshots",
+                request.operation
+            )));
+        }
+        Ok(response.body)
+    }
+
+    /// Whether the catalog has declined a request for now, so that even a commit has had no effect.
+    fn is_throttled(&self, response: &HttpResponse) -> bool {
+        !response.status.is_success()
+            && matches!((self.classify)("", Effect::Commit, response), CatalogError::Unavailable(_))
+    }
+
+    fn authenticated_exchange(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<HttpResponse, CatalogError> {
         let mut response = match &self.google {
             Some(google) => self.exchange_with_token(google, request, headers)?,
             None => self.exchange(request, headers)?,
@@ -168,16 +200,7 @@ impl CatalogClient {
             signer.invalidate();
             response = self.exchange(request, headers)?;
         }
-        if !response.status.is_success() {
-            return Err((self.classify)(request.operation, request.effect, &response));
-        }
-        if response.cut {
-            return Err(request.effect.undecided(format!(
-                "{} failed: the catalog's response exceeds {MAX_RESPONSE_BYTES} bytes; expire the table's old snapshots",
-                request.operation
-            )));
-        }
-        Ok(response.body)
+        Ok(response)
     }
 
     /// Sends a request with Google's token, and once more with a new one if that is rejected.

@@ -5,7 +5,7 @@ use super::{
     interface::{Catalog, LoadedTable, NewTable},
     last_versions::LastVersions,
     metadata_file::{self, translate},
-    versions::{Appended, Version, Versions},
+    versions::{Appended, Listed, Sighting, Version, Versions},
 };
 use crate::{
     TableMetadata, TableRequirement, TableUpdate,
@@ -34,6 +34,7 @@ pub struct HadoopCatalog {
     storage: Arc<dyn Directories>,
     /// Whether the store is known to reject a write to an existing file.
     is_exclusive: AtomicBool,
+    /// Empty for a directory, which is cheap to list and to read.
     last_versions: LastVersions,
 }
 
@@ -53,7 +54,7 @@ impl HadoopCatalog {
         Self {
             warehouse: warehouse.to_owned(),
             storage: Arc::new(Router::new(local, buckets, grants)),
-            is_exclusive: AtomicBool::new(!matches!(Location::parse(warehouse), Ok(Location::Object(_)))),
+            is_exclusive: AtomicBool::new(!is_in_bucket(warehouse)),
             last_versions: LastVersions::default(),
         }
     }
@@ -69,6 +70,31 @@ impl HadoopCatalog {
 
     fn current(&self, table: &TableIdent, location: &str) -> Result<(Version, TableMetadata), CatalogError> {
         self.parse(table, location, Versions::new(&*self.storage, location).current()?)
+    }
+
+    /// The version that this catalog has last committed, if it is still the newest.
+    fn confirm_last_version(&self, location: &str) -> Result<Option<Version>, CatalogError> {
+        let Some(known) = self.last_versions.get(location) else { return Ok(None) };
+        if !Versions::new(&*self.storage, location).is_newest(&known)? {
+            self.last_versions.take(location);
+            return Ok(None);
+        }
+
+        self.last_versions.confirm(location, known.number);
+        Ok(Some(known))
+    }
+
+    /// The version that a commit builds on. It is forgotten, so that a failed commit is followed by a listing.
+    fn base(&self, table: &TableIdent, location: &str) -> Result<(Version, TableMetadata), CatalogError> {
+        let is_recent = |known: Version| known.seen.as_ref().is_some_and(Sighting::is_recent);
+        if !self.last_versions.get(location).is_some_and(is_recent) {
+            self.confirm_last_version(location)?;
+        }
+
+        match self.last_versions.take(location) {
+            Some(known) => self.parse(table, location, Some(known)),
+            None => self.current(table, location),
+        }
     }
 
     fn parse(
@@ -135,15 +161,23 @@ impl HadoopCatalog {
             return Ok(None);
         };
         let completed = published.and_then(|listed| {
-            self.last_versions.remember(location, &version, listed.fingerprint.as_ref());
+            let is_newest = listed.last_key_value().is_some_and(|(newest, _)| *newest == version.number);
             let deletes = metadata_file::deletes_old(metadata);
-            if deletes { versions.delete_old(&listed, metadata.metadata_log.len()) } else { Ok(()) }
+            let kept = if deletes { versions.delete_old(listed, metadata.metadata_log.len())? } else { Listed::new() };
+            if is_newest && is_in_bucket(location) {
+                self.last_versions.remember(location, &version, kept);
+            }
+            Ok(())
         });
         if let Err(error) = completed {
             tracing::warn!(%error, "the commit is applied, but the version hint or old metadata files were not updated");
         }
         Ok(Some(version))
     }
+}
+
+fn is_in_bucket(location: &str) -> bool {
+    matches!(Location::parse(location), Ok(Location::Object(_)))
 }
 
 fn is_same_place(one: &str, other: &str) -> bool {
@@ -164,15 +198,13 @@ impl Catalog for HadoopCatalog {
 
     fn load_table(&self, table: &TableIdent) -> Result<LoadedTable, CatalogError> {
         let location = self.location(table)?;
-        let versions = Versions::new(&*self.storage, &location);
-        let listed = versions.survey()?;
-        if let Some(unchanged) = self.last_versions.confirm(&location, listed.fingerprint.as_ref()) {
+        if let Some(unchanged) = self.confirm_last_version(&location)? {
             let (version, metadata) = self.parse(table, &location, Some(unchanged))?;
             return Ok(self.loaded(version, metadata));
         }
 
-        let (version, metadata) = self.parse(table, &location, versions.newest(listed)?)?;
-        if let Err(error) = versions.repair_hint(version.number) {
+        let (version, metadata) = self.current(table, &location)?;
+        if let Err(error) = Versions::new(&*self.storage, &location).repair_hint(version.number) {
             tracing::warn!(%error, "the version hint is out of date, so some readers miss the last commit");
         }
         Ok(self.loaded(version, metadata))
@@ -206,10 +238,7 @@ impl Catalog for HadoopCatalog {
     ) -> Result<LoadedTable, CatalogError> {
         let location = self.location(table)?;
         for _ in 0..MAX_ATTEMPTS {
-            let (base, current) = match self.last_versions.take(&location) {
-                Some(known) => self.parse(table, &location, Some(known))?,
-                None => self.current(table, &location)?,
-            };
+            let (base, current) = self.base(table, &location)?;
             requirements.iter().try_for_each(|requirement| requirement.check(&current)).map_err(translate)?;
             let metadata = current.apply(updates, &base.location, now_ms()).map_err(translate)?;
             if let Some(version) = self.append(&location, Some(&base), &metadata)? {

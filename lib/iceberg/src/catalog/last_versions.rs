@@ -1,6 +1,6 @@
 //! The metadata files that a Hadoop catalog has last committed to an object store, so that it need not read them back.
 
-use super::versions::{Fingerprint, Sighting, Version};
+use super::versions::{Listed, Sighting, Version};
 use parking_lot::Mutex;
 use std::{collections::HashMap, time::Instant};
 
@@ -12,34 +12,31 @@ const MAX_BYTES: usize = 32 << 20;
 pub(super) struct LastVersions(Mutex<HashMap<String, Version>>);
 
 impl LastVersions {
-    /// Remembers a version, if it is the newest one of the listing that has `fingerprint`.
-    pub(super) fn remember(&self, table: &str, version: &Version, fingerprint: Option<&Fingerprint>) {
-        let Some(fingerprint) = fingerprint.filter(|newest| newest.number == version.number).cloned() else { return };
-
+    /// Remembers a version that has just been found to be the newest, with the `versions` that are still to be deleted.
+    pub(super) fn remember(&self, table: &str, version: &Version, versions: Listed) {
         let mut entries = self.0.lock();
         let used_bytes: usize = entries.values().map(|entry| entry.content.len()).sum();
         if used_bytes + version.content.len() <= MAX_BYTES {
-            let entry = Version { seen: Some(Sighting { fingerprint, at: Instant::now() }), ..version.clone() };
+            let entry = Version { seen: Some(Sighting { at: Instant::now(), versions }), ..version.clone() };
             entries.insert(table.to_owned(), entry);
         }
     }
 
-    /// Returns the version if a new listing shows no change, and forgets it otherwise.
-    pub(super) fn confirm(&self, table: &str, listed: Option<&Fingerprint>) -> Option<Version> {
-        let mut entries = self.0.lock();
-        let entry = entries.get_mut(table)?;
-        let seen = entry.seen.as_mut()?;
-        if listed != Some(&seen.fingerprint) {
-            entries.remove(table);
-            return None;
-        }
-
-        seen.at = Instant::now();
-        Some(entry.clone())
+    pub(super) fn get(&self, table: &str) -> Option<Version> {
+        self.0.lock().get(table).cloned()
     }
 
-    /// Forgets the version, and returns it if a commit may build on it.
+    /// Notes that a version is still the newest.
+    pub(super) fn confirm(&self, table: &str, number: u64) {
+        let mut entries = self.0.lock();
+        let entry = entries.get_mut(table).filter(|entry| entry.number == number);
+        if let Some(seen) = entry.and_then(|entry| entry.seen.as_mut()) {
+            seen.at = Instant::now();
+        }
+    }
+
+    /// Forgets the version, and returns it.
     pub(super) fn take(&self, table: &str) -> Option<Version> {
-        self.0.lock().remove(table).filter(|version| version.seen.as_ref().is_some_and(Sighting::is_recent))
+        self.0.lock().remove(table)
     }
 }

@@ -6,6 +6,8 @@
 //! Old versions are deleted, so a stalled writer may succeed in creating a file whose number was used before. Versions
 //! are deleted in ascending order. So if the writer's base version still exists after the write, the number that it
 //! used was new.
+//!
+//! A store bills a listing like a write. So a writer that knows the last version asks only for that file and the next.
 
 use crate::{
     catalog_error::CatalogError,
@@ -26,9 +28,14 @@ const COMPRESSED_OLD: &str = ".metadata.json.gz";
 const MIN_KEPT: usize = 10;
 /// Limits each loop that races with other writers.
 const MAX_ATTEMPTS: usize = 20;
-/// For this long after a listing, a commit needs no other. Its conditional write detects a newer version, but would
+/// For this long after a check, a commit needs no other. Its conditional write detects a newer version, but would
 /// leave a metadata file in a table that was dropped meanwhile.
 const CONFIRMED_FOR: Duration = Duration::from_secs(2);
+/// So much of a file is compared to recognize it. It begins with the table's UUID and the time of its commit.
+const COMPARED_BYTES: usize = 16 << 10;
+
+/// The location of each version.
+pub(super) type Listed = BTreeMap<u64, String>;
 
 /// A metadata file.
 #[derive(Clone, Debug)]
@@ -36,34 +43,16 @@ pub(super) struct Version {
     pub number: u64,
     pub location: String,
     pub content: Bytes,
-    /// The last listing in which it was the newest version, if this process has written it.
+    /// Set if this process has written it.
     pub seen: Option<Sighting>,
 }
 
-/// Identifies the contents of a table's newest version and of its hint.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fingerprint {
-    pub number: u64,
-    version_tag: String,
-    hint_tag: String,
-}
-
-/// One listing of the metadata directory.
-#[derive(Debug, Default)]
-pub(super) struct Listed {
-    /// The location of each version.
-    versions: BTreeMap<u64, String>,
-    /// `None` if the store has no entity tags, or the table no hint.
-    pub fingerprint: Option<Fingerprint>,
-    /// The entity tag of each version, if the store has any.
-    tags: BTreeMap<u64, String>,
-}
-
-/// What a listing has shown of a table, and when.
+/// When a version was last known to be the newest.
 #[derive(Clone, Debug)]
 pub(super) struct Sighting {
-    pub fingerprint: Fingerprint,
     pub at: Instant,
+    /// The versions that later commits have to delete.
+    pub versions: Listed,
 }
 
 impl Sighting {
@@ -101,39 +90,46 @@ impl<'a> Versions<'a> {
         format!("{}/{name}", self.directory)
     }
 
-    /// The location of each version.
-    pub(super) fn list(&self) -> Result<BTreeMap<u64, String>, StorageError> {
-        Ok(self.survey()?.versions)
-    }
-
-    /// Lists the versions and the hint, whose name has the same first letter.
-    pub(super) fn survey(&self) -> Result<Listed, StorageError> {
-        let listing = self.storage.list(&self.directory, "v")?;
-        let numbered = || listing.files.iter().filter_map(|name| Some((number_of(name)?, name)));
-
-        let tag = |name: &str| listing.tags.get(name).cloned();
-        let fingerprint = numbered()
-            .max()
-            .and_then(|(number, name)| Some(Fingerprint { number, version_tag: tag(name)?, hint_tag: tag(HINT)? }));
-        let tags = numbered().filter_map(|(number, name)| Some((number, tag(name)?))).collect();
-        Ok(Listed { versions: numbered().map(|(number, name)| (number, self.at(name))).collect(), fingerprint, tags })
+    pub(super) fn list(&self) -> Result<Listed, StorageError> {
+        let names = self.storage.list(&self.directory, "v")?.files;
+        Ok(names.iter().filter_map(|name| Some((number_of(name)?, self.at(name)))).collect())
     }
 
     /// `None` if the table does not exist.
     pub(super) fn current(&self) -> Result<Option<Version>, CatalogError> {
-        self.newest(self.survey()?)
-    }
-
-    /// Like [`Self::current`], for a caller that has just listed the versions.
-    pub(super) fn newest(&self, mut listed: Listed) -> Result<Option<Version>, CatalogError> {
         for _ in 0..MAX_ATTEMPTS {
-            let Some((number, location)) = listed.versions.pop_last() else { return Ok(None) };
+            let Some((number, location)) = self.list()?.pop_last() else { return Ok(None) };
             if let Some(content) = self.read(&location)? {
                 return Ok(Some(Version { number, location, content, seen: None }));
             }
-            listed = self.survey()?;
         }
         Err(CatalogError::Unavailable(format!("the newest metadata file in {} can't be opened", self.directory)))
+    }
+
+    /// Whether `known` is certainly the newest version. If not, only a listing can tell.
+    pub(super) fn is_newest(&self, known: &Version) -> Result<bool, StorageError> {
+        match self.ends_at(known.number, known) {
+            // A policy may deny the request for a missing file, and still allow the listing.
+            Err(error) if !error.is_transient() => Ok(false),
+            outcome => outcome,
+        }
+    }
+
+    /// Whether no version has followed `number`. A successor is deleted only after `witness`, which is that version or an
+    /// earlier one. So it is looked for first.
+    fn ends_at(&self, number: u64, witness: &Version) -> Result<bool, StorageError> {
+        for extension in [PLAIN, COMPRESSED] {
+            match self.storage.size(&self.at(&format!("v{}{extension}", number + 1))) {
+                Err(StorageError::NotFound { .. }) => {}
+                outcome => return outcome.map(|_| false),
+            }
+        }
+
+        let expected = &witness.content[..witness.content.len().min(COMPARED_BYTES)];
+        match self.storage.read_range(&witness.location, 0..expected.len() as u64) {
+            Err(StorageError::NotFound { .. }) => Ok(false),
+            outcome => outcome.map(|found| found == expected),
+        }
     }
 
     fn read(&self, location: &str) -> Result<Option<Bytes>, StorageError> {
@@ -164,20 +160,21 @@ impl<'a> Versions<'a> {
         };
         let version = Version { number, location: location.clone(), content, seen: None };
 
-        // The listing after the hint also shows whether the base still exists. A writer that may have stalled checks
+        // The check after the hint also shows whether the base still exists. A writer that may have stalled checks
         // first, so that it does not point readers to a number that was used before.
         let mut published = None;
-        if let Some(seen) = base.and_then(|base| base.seen.as_ref())
+        if let Some(base) = base
+            && let Some(seen) = &base.seen
             && is_ours
             && seen.is_recent()
         {
-            let Fingerprint { number: base_number, version_tag, .. } = &seen.fingerprint;
-            match self.publish(number) {
-                Ok(listed) if listed.tags.get(base_number) == Some(version_tag) => {
-                    return Ok(Some(Appended { version, published: Ok(listed) }));
-                }
-                other => published = Some(other),
+            let hinted = self.write_hint(number);
+            if hinted.is_ok() && self.ends_at(number, base) == Ok(true) {
+                let mut versions = seen.versions.clone();
+                versions.insert(number, location);
+                return Ok(Some(Appended { version, published: Ok(versions) }));
             }
+            published = Some(hinted.and_then(|()| self.publish(number)));
         }
 
         // If a stalled writer creates the first version again, that file is harmless: the next load returns the
@@ -200,14 +197,18 @@ impl<'a> Versions<'a> {
     fn publish(&self, mut number: u64) -> Result<Listed, StorageError> {
         let mut listed = Listed::default();
         for _ in 0..MAX_ATTEMPTS {
-            self.storage.replace(&self.at(HINT), number.to_string().into())?;
-            listed = self.survey()?;
-            match listed.versions.last_key_value() {
+            self.write_hint(number)?;
+            listed = self.list()?;
+            match listed.last_key_value() {
                 Some((newest, _)) if *newest > number => number = *newest,
                 _ => break,
             }
         }
         Ok(listed)
+    }
+
+    fn write_hint(&self, number: u64) -> Result<(), StorageError> {
+        self.storage.replace(&self.at(HINT), number.to_string().into())
     }
 
     /// Completes the commit of a writer that was killed before it had synced the directory and written the hint.
@@ -217,11 +218,14 @@ impl<'a> Versions<'a> {
         if hinted == Some(number) { Ok(()) } else { self.publish(number).map(drop) }
     }
 
-    /// Deletes old versions. The newest version and at least `earlier` versions before it are kept.
-    pub(super) fn delete_old(&self, listed: &Listed, earlier: usize) -> Result<(), StorageError> {
-        let versions = &listed.versions;
-        let surplus = versions.len().saturating_sub(earlier.max(MIN_KEPT) + 1);
-        versions.values().take(surplus).try_for_each(|location| self.storage.delete(location))
+    /// Deletes old versions, and returns the others: the newest one, and at least `earlier` before it.
+    pub(super) fn delete_old(&self, mut listed: Listed, earlier: usize) -> Result<Listed, StorageError> {
+        while listed.len() > earlier.max(MIN_KEPT) + 1
+            && let Some((_, location)) = listed.pop_first()
+        {
+            self.storage.delete(&location)?;
+        }
+        Ok(listed)
     }
 
     /// Deletes all versions and the hint. Returns whether the table existed.
@@ -237,6 +241,30 @@ mod tests {
     use super::*;
     use crate::storage::{LocalAccess, LocalStorage};
     use std::fs;
+
+    fn just_seen(version: Version) -> Version {
+        let versions = Listed::from([(version.number, version.location.clone())]);
+        Version { seen: Some(Sighting { at: Instant::now(), versions }), ..version }
+    }
+
+    #[test]
+    fn any_change_of_a_known_version_is_noticed_without_a_listing() {
+        let changes = [("v3.metadata.json", Some("next")), ("v3.gz.metadata.json", Some("next"))];
+        let replacements = [Some("another table"), Some("short"), None].map(|content| ("v2.metadata.json", content));
+
+        for (name, content) in changes.into_iter().chain(replacements) {
+            let (home, storage) = (tempfile::tempdir().unwrap(), LocalStorage::new(LocalAccess::UNRESTRICTED));
+            let versions = Versions::new(&storage, home.path().to_str().unwrap());
+            let first = just_seen(versions.append(None, "first".into(), false).unwrap().unwrap().version);
+            let second = versions.append(Some(&first), "second".into(), false).unwrap().unwrap();
+            assert_eq!(second.published, versions.list());
+            assert_eq!(versions.is_newest(&second.version), Ok(true));
+
+            let path = home.path().join("metadata").join(name);
+            content.map_or_else(|| fs::remove_file(&path), |content| fs::write(&path, content)).unwrap();
+            assert_eq!(versions.is_newest(&second.version), Ok(false), "{name}: {content:?}");
+        }
+    }
 
     #[test]
     fn javas_file_names_are_recognized() {
@@ -255,15 +283,14 @@ mod tests {
             if round == 5 {
                 assert!(versions.append(Some(&first), "late".into(), false).unwrap().is_none());
             }
-            versions.delete_old(&versions.publish(latest.number).unwrap(), 0).unwrap();
+            versions.delete_old(versions.publish(latest.number).unwrap(), 0).unwrap();
         }
         assert_eq!(versions.list().unwrap().into_keys().collect::<Vec<_>>(), (10..=20).collect::<Vec<_>>());
         assert!(matches!(versions.append(Some(&first), "late".into(), false), Err(CatalogError::Unknown(_))));
         assert_eq!(versions.current().unwrap().unwrap().content, "20");
 
-        // Even if the other commits took no time, the listing lacks the base.
-        let fingerprint = Fingerprint { number: 1, version_tag: "a".to_owned(), hint_tag: "b".to_owned() };
-        let seen = Version { seen: Some(Sighting { fingerprint, at: Instant::now() }), ..first };
+        // Even if the other commits took no time, the base is missing.
+        let seen = just_seen(first);
         assert!(matches!(versions.append(Some(&seen), "late".into(), false), Err(CatalogError::Unknown(_))));
         assert_eq!(fs::read_to_string(home.path().join("metadata").join(HINT)).unwrap(), "20");
 

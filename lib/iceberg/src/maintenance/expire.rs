@@ -33,6 +33,21 @@ fn expiry<'a>(metadata: &'a TableMetadata, options: &Maintenance<'_>) -> Result<
     Ok((policy.enabled && !commit.updates.is_empty()).then_some((commit, due)))
 }
 
+/// When an expiry is due if nothing is committed. It waits until all snapshots that a limit affects can go at once.
+pub(super) fn next_expiry_ms(metadata: &TableMetadata, options: &Maintenance<'_>) -> Result<Option<i64>> {
+    let Some(head) = metadata.head(options.branch) else { return Ok(None) };
+    let mut limits_ms = [options.grace_ms, Properties(&metadata.properties).retention()?.max_age_ms];
+    limits_ms.sort_unstable();
+
+    for limit_ms in limits_ms {
+        let now_ms = options.now_ms.max(head.timestamp_ms.saturating_add(limit_ms).saturating_add(1));
+        if expiry(metadata, &Maintenance { now_ms, ..options.clone() })?.is_some() {
+            return Ok(Some(now_ms));
+        }
+    }
+    Ok(None)
+}
+
 impl Step<'_> {
     pub(super) fn expire(&mut self) -> Result<()> {
         if expiry(&self.table.metadata, self.options)?.is_none() {

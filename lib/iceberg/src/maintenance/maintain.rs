@@ -1,11 +1,14 @@
 //! The order of the work in one step.
 
-use super::step::{Maintained, Maintenance, Step};
+use super::{
+    expire::next_expiry_ms,
+    step::{Maintained, Maintenance, Step},
+};
 use crate::{
     Error, Result, Table,
     catalog::{Catalog, TableIdent},
 };
-use std::mem;
+use std::{mem, time::Instant};
 
 impl Table {
     /// Commits at most one rewrite and one expiry, if they are due, removes orphan files if asked to, and moves to the resulting version.
@@ -20,6 +23,7 @@ impl Table {
         let mut step = Step {
             table: self,
             options,
+            began: Instant::now(),
             done: Maintained::default(),
             failed_deletion: None,
             must_finish: false,
@@ -41,5 +45,12 @@ impl Table {
 
         rewritten?;
         step.failed_deletion.map_or(Ok(step.done), |error| Err(error.into()))
+    }
+
+    /// When another step has work if nothing is committed meanwhile.
+    pub fn next_step_ms(&self, options: &Maintenance<'_>) -> Result<Option<i64>> {
+        let rewrite_ms = if options.rewrite { self.next_rewrite_ms(options)? } else { None };
+        let expiry_ms = if options.expire { next_expiry_ms(&self.metadata, options)? } else { None };
+        Ok(rewrite_ms.into_iter().chain(expiry_ms).min())
     }
 }

@@ -5,6 +5,7 @@
 //! the last snapshot that references it, the commit that would have added it has definitely failed, or this crate wrote
 //! it days ago and no snapshot references it.
 
+mod deleted_share;
 mod expire;
 mod maintain;
 mod merge;
@@ -14,4 +15,5 @@ mod retention;
 mod rewrite;
 mod step;
 
+pub use deleted_share::DeletedShare;
 pub use step::{Erasure, Maintained, Maintenance};

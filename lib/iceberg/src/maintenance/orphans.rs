@@ -141,7 +141,7 @@ impl Step<'_> {
             set_properties: BTreeMap::from([(ORPHAN_FENCE.to_owned(), fence_ms.to_string())]),
             ..Change::default()
         };
-        let staged = self.table.stage(self.options.branch, &change, self.options.now_ms)?;
+        let staged = self.table.stage(self.options.branch, &change, self.commit_ms())?;
         match self.commit(&staged.commit) {
             Ok(refreshed) => refreshed,
             // The commit may have succeeded: if a proxy resends the request, it conflicts with itself.

@@ -33,10 +33,12 @@ pub(super) struct Plan {
     pub data: Vec<Vec<LiveFile>>,
     /// For each data file, the delete files listed here become one.
     pub deletes: Vec<LiveFile>,
+    /// Whether the budget may have left work for another step.
+    pub is_partial: bool,
 }
 
 /// Delete files for several data files do not say how many rows they delete from each, and are not counted.
-fn deleted_rows(file: &LiveFile) -> u64 {
+pub(super) fn deleted_rows(file: &LiveFile) -> u64 {
     let exclusive = file.deletes.iter().filter(|delete| delete.only_target().is_some());
     exclusive.map(|delete| delete.record_count).fold(0, u64::saturating_add).min(file.file.record_count)
 }
@@ -49,10 +51,6 @@ fn live_share(file: &LiveFile, bytes: u64) -> u64 {
 
 fn cost(file: &LiveFile) -> u64 {
     live_share(file, file.file.size_bytes.max(file.file.record_count.saturating_mul(ROW_BYTES)))
-}
-
-fn has_many_deletes(file: &LiveFile, percent: u64) -> bool {
-    u128::from(deleted_rows(file)) * 100 >= u128::from(file.file.record_count) * u128::from(percent)
 }
 
 /// Whether a file can be rewritten. A file with equality deletes cannot: it would get a new sequence number, and the
@@ -69,26 +67,32 @@ fn file_count(files: &[&LiveFile]) -> usize {
 struct Budget {
     bytes: u64,
     files: usize,
+    is_exceeded: bool,
 }
 
 impl Budget {
+    fn new(bytes: u64) -> Self {
+        Self { bytes, files: MAX_INPUT_FILES, is_exceeded: false }
+    }
+
     fn spend(&mut self, bytes: u64, files: usize) -> bool {
         let affordable = bytes <= self.bytes && (files <= self.files || self.files == MAX_INPUT_FILES);
         if affordable {
             (self.bytes, self.files) = (self.bytes - bytes, self.files.saturating_sub(files));
         }
+        self.is_exceeded |= !affordable;
         affordable
     }
 }
 
 impl Plan {
     /// Delete files are merged only with `merges_deletes`. Format version 3 merges them with each deletion vector.
-    /// A data file is rewritten when `deleted_percent` of its rows are deleted.
+    /// A data file that `has_many_deletes` is rewritten whatever its size.
     pub(super) fn new(
         live: &LiveFiles,
         max_bytes: u64,
         target_file_bytes: u64,
-        deleted_percent: u64,
+        has_many_deletes: &dyn Fn(&LiveFile) -> bool,
         merges_deletes: bool,
     ) -> Self {
         let mut partitions: HashMap<(i32, &Partition), Vec<&LiveFile>> = HashMap::new();
@@ -99,19 +103,20 @@ impl Plan {
         partitions.sort_by_cached_key(|files| (Reverse(file_count(files)), files[0].sequence_number));
         let fragmented = partitions.iter().filter(|files| files.len() > 1).count() as u64;
         let cheap_bytes = (CHEAP_BYTES / fragmented.max(1)).max(MIN_CHEAP_BYTES);
-        let (mut plan, mut budget) = (Self::default(), Budget { bytes: max_bytes, files: MAX_INPUT_FILES });
+        let (mut plan, mut budget) = (Self::default(), Budget::new(max_bytes));
         for files in partitions {
-            plan.add_partition(files, cheap_bytes, max_bytes.min(target_file_bytes), deleted_percent, &mut budget);
+            plan.add_partition(files, cheap_bytes, max_bytes.min(target_file_bytes), has_many_deletes, &mut budget);
         }
         // A file that exceeds the budget of any step would never be rewritten, so each step takes one such file.
-        let is_oversized =
-            |file: &&LiveFile| cost(file) > max_bytes && has_many_deletes(file, deleted_percent) && is_rewritable(file);
+        let is_oversized = |file: &&LiveFile| cost(file) > max_bytes && has_many_deletes(file) && is_rewritable(file);
         let oversized = live.data.iter().filter(is_oversized).max_by_key(|file| deleted_rows(file));
         plan.data.extend(oversized.map(|file| vec![file.clone()]));
 
         let rewritten = plan.rewritten();
         let kept = live.data.iter().filter(|file| merges_deletes && !rewritten.contains(file.file.path.as_str()));
         plan.deletes = kept.filter_map(|file| deletes_to_merge(file, &mut budget)).collect();
+
+        plan.is_partial = oversized.is_some() || budget.is_exceeded || budget.bytes <= max_bytes / 2;
         plan
     }
 
@@ -130,7 +135,7 @@ impl Plan {
         };
 
         let mut plan = Self::default();
-        let mut budget = Budget { bytes: max_bytes, files: MAX_INPUT_FILES };
+        let mut budget = Budget::new(max_bytes);
         for file in live.data.iter().filter(is_due) {
             if budget.spend(cost(file), 1 + file.deletes.len()) || plan.data.is_empty() {
                 plan.data.push(vec![file.clone()]);
@@ -161,7 +166,7 @@ impl Plan {
         mut files: Vec<&LiveFile>,
         cheap_bytes: u64,
         file_bytes: u64,
-        deleted_percent: u64,
+        has_many_deletes: &dyn Fn(&LiveFile) -> bool,
         budget: &mut Budget,
     ) {
         files.sort_by_key(|file| cost(file));
@@ -185,8 +190,7 @@ impl Plan {
         let mut merged: Vec<&LiveFile> = files[..count].iter().copied().take_while(&mut affordable).collect();
         let mut bytes: u64 = merged.iter().map(|file| cost(file)).sum();
         let rest = &files[merged.len()..];
-        for file in rest.iter().copied().filter(|file| has_many_deletes(file, deleted_percent)).filter(&mut affordable)
-        {
+        for file in rest.iter().copied().filter(|file| has_many_deletes(file)).filter(&mut affordable) {
             if bytes + cost(file) <= file_bytes {
                 bytes += cost(file);
                 merged.push(file);
@@ -264,7 +268,8 @@ mod tests {
         }
 
         fn maintain(&mut self) {
-            let plan = Plan::new(&self.live, 64 << 20, 512 << 20, 30, true);
+            let has_many_deletes = |file: &LiveFile| deleted_rows(file) * 100 >= file.file.record_count * 30;
+            let plan = Plan::new(&self.live, 64 << 20, 512 << 20, &has_many_deletes, true);
             assert!(plan.data.iter().flatten().map(cost).sum::<u64>() <= 64 << 20);
             for group in plan.data {
                 self.live.data.retain(|file| group.iter().all(|rewritten| rewritten.file.path != file.file.path));

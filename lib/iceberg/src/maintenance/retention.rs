@@ -42,7 +42,8 @@ pub(super) fn due<'a>(metadata: &'a TableMetadata, policy: &Retention, options: 
         }
         let min_count = reference.min_snapshots_to_keep.unwrap_or(policy.min_snapshots);
         let max_age_ms = reference.max_snapshot_age_ms.unwrap_or(policy.max_age_ms);
-        let max_count = policy.max_snapshots.filter(|_| name == branch && reference.max_snapshot_age_ms.is_none());
+        let max_count = policy.max_snapshots.map(|own| options.max_snapshots.unwrap_or(own));
+        let max_count = max_count.filter(|_| name == branch && reference.max_snapshot_age_ms.is_none());
         let mut keeps = true;
         let mut replaced_ms = now_ms;
         for (newer, snapshot) in (0_u64..).zip(metadata.ancestors(name)) {

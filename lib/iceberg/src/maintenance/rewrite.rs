@@ -1,13 +1,24 @@
 //! Rewrites the files of a plan, and commits them together with the deletes that arrived meanwhile.
 
-use super::{merge::Merged, plan::Plan, step::Step};
-use crate::{Change, DataFile, Error, LiveFile, Result, Snapshot, catalog::CatalogError, new_snapshot_id, parallel};
-use std::collections::HashMap;
+use super::{
+    DeletedShare,
+    merge::Merged,
+    plan::Plan,
+    step::{Maintenance, Step},
+};
+use crate::{
+    Change, DataFile, Error, LiveFile, LiveFiles, Result, Snapshot, Table, catalog::CatalogError, new_snapshot_id,
+    parallel,
+};
+use std::{collections::HashMap, time::Duration};
 
 const ATTEMPTS: usize = 3;
 /// Merges of at most this many stored bytes mostly wait for the store, so several run at a time.
 const SMALL_MERGE_BYTES: u64 = 256 << 10;
 const SMALL_MERGES_AT_A_TIME: usize = 8;
+/// Of several concurrent steps, only one at a time merges more stored bytes than this.
+const LARGE_STEP_BYTES: u64 = 2 << 20;
+const CANCELLATION_CHECK: Duration = Duration::from_millis(100);
 
 /// A plan and the files that were written for it.
 struct Rewrite {
@@ -29,23 +40,50 @@ impl Rewrite {
     }
 }
 
+impl Table {
+    fn deleted_share(&self, options: &Maintenance<'_>) -> Result<DeletedShare> {
+        let percent = self.properties().deleted_percent()?;
+        Ok(options.deleted_share.unwrap_or(DeletedShare { young_percent: percent, old_percent: percent }))
+    }
+
+    /// What a step would rewrite at `now_ms`.
+    fn plan(&self, live: &LiveFiles, options: &Maintenance<'_>, now_ms: i64) -> Result<Plan> {
+        let (metadata, max_bytes) = (&*self.metadata, options.max_rewrite_bytes);
+        if let Some(erasure) = options.erasure {
+            // The ids of metadata columns, such as those of row lineage, are above all assigned ones.
+            let schema = metadata.schema()?;
+            let is_dropped = |id| id <= metadata.last_column_id && schema.field(id).is_none();
+            return Ok(Plan::erasing(live, is_dropped, erasure.last_sequence_number, max_bytes));
+        }
+
+        let share = self.deleted_share(options)?;
+        let is_due = |file: &LiveFile| share.due_ms(file, &metadata.table_uuid).is_some_and(|due_ms| due_ms <= now_ms);
+        Ok(Plan::new(live, max_bytes, self.target_file_bytes(), &is_due, !metadata.is_version_3()))
+    }
+
+    /// When a rewrite is due if nothing is committed.
+    pub(super) fn next_rewrite_ms(&self, options: &Maintenance<'_>) -> Result<Option<i64>> {
+        if self.metadata.head(options.branch).is_none() {
+            return Ok(None);
+        }
+
+        let live = self.live_files(options.branch)?;
+        if !self.plan(&live, options, options.now_ms)?.replaced(&live).is_empty() {
+            return Ok(Some(options.now_ms));
+        }
+
+        let share = self.deleted_share(options)?;
+        let times = live.data.iter().filter_map(|file| share.due_ms(file, &self.metadata.table_uuid));
+        Ok(times.filter(|due_ms| *due_ms > options.now_ms).min())
+    }
+}
+
 impl Step<'_> {
     pub(super) fn rewrite(&mut self) -> Result<()> {
         let (table, options) = (&*self.table, self.options);
         let Some(head) = table.metadata.head(options.branch) else { return Ok(()) };
-        let (live, merges_deletes) = (table.live_files(options.branch)?, !table.metadata.is_version_3());
-        let plan = match options.erasure {
-            Some(erasure) => {
-                // The ids of metadata columns, such as those of row lineage, are above all assigned ones.
-                let schema = table.metadata.schema()?;
-                let is_dropped = |id| id <= table.metadata.last_column_id && schema.field(id).is_none();
-                Plan::erasing(&live, is_dropped, erasure.last_sequence_number, options.max_rewrite_bytes)
-            }
-            None => {
-                let deleted_percent = table.properties().deleted_percent()?;
-                Plan::new(&live, options.max_rewrite_bytes, table.target_file_bytes(), deleted_percent, merges_deletes)
-            }
-        };
+        let live = table.live_files(options.branch)?;
+        let plan = table.plan(&live, options, options.now_ms)?;
         if plan.replaced(&live).is_empty() {
             return Ok(());
         }
@@ -76,11 +114,21 @@ impl Step<'_> {
         let stored_bytes = |group: &[LiveFile]| group.iter().map(|it| it.file.size_bytes).fold(0, u64::saturating_add);
         let (small, large): (Vec<_>, Vec<_>) =
             rewrite.plan.data.iter().partition(|group| stored_bytes(group) <= SMALL_MERGE_BYTES);
+
+        let is_large = rewrite.plan.data.iter().map(|group| stored_bytes(group)).sum::<u64>() > LARGE_STEP_BYTES;
+        let mut exclusive = None;
+        while let Some(lock) = self.options.large_merges.filter(|_| is_large && exclusive.is_none()) {
+            check_cancelled()?;
+            exclusive = lock.try_lock_for(CANCELLATION_CHECK);
+        }
+
         for (groups, width) in [(small, SMALL_MERGES_AT_A_TIME), (large, 1)] {
             let (merged, outcome) = parallel::run(groups, width, |group| Merged::write(table, group, &check_cancelled));
             rewrite.merged.extend(merged);
             outcome?;
         }
+        drop(exclusive);
+
         for file in &rewrite.plan.deletes {
             self.check_cancelled()?;
             let positions = self.table.deleted_positions(file)?;
@@ -103,7 +151,7 @@ impl Step<'_> {
             }
             let change =
                 Change { snapshot_id, added: rewrite.files(), summary: options.summary.clone(), ..Change::default() };
-            let staged = match self.table.stage_replacing(options.branch, &change, &replaced, options.now_ms) {
+            let staged = match self.table.stage_replacing(options.branch, &change, &replaced, self.commit_ms()) {
                 Err(Error::Conflict(_)) => break,
                 staged => staged?,
             };
@@ -112,6 +160,7 @@ impl Step<'_> {
                     rewrite.may_be_committed = true;
                     self.done.rewritten_data_files = rewrite.plan.data.iter().map(Vec::len).sum();
                     self.done.rewritten_delete_files = replaced.len() - self.done.rewritten_data_files;
+                    self.done.is_partial = rewrite.plan.is_partial;
                     return refreshed;
                 }
                 Err(unknown @ CatalogError::Unknown(_)) => {

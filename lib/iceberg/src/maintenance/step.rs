@@ -1,5 +1,6 @@
 //! One bounded step of maintenance.
 
+use super::DeletedShare;
 use crate::{
     Commit, Error, Result, Table,
     catalog::{Catalog, CatalogError, TableIdent},
@@ -7,7 +8,10 @@ use crate::{
     storage::StorageError,
 };
 use parking_lot::{Mutex, MutexGuard};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 /// How often, and for how long at a time, a step waits for its turn before it commits without one.
 const TURN_WAITS: (u32, Duration) = (600, Duration::from_millis(100));
@@ -27,6 +31,7 @@ pub struct Erasure {
 }
 
 /// What a step may do.
+#[derive(Clone)]
 pub struct Maintenance<'a> {
     /// The branch whose files are rewritten.
     pub branch: &'a str,
@@ -37,8 +42,12 @@ pub struct Maintenance<'a> {
     pub summary: BTreeMap<String, String>,
     /// Whether files are rewritten.
     pub rewrite: bool,
+    /// Replaces the table's share of deleted rows from which a file is rewritten.
+    pub deleted_share: Option<DeletedShare>,
     /// Whether snapshots expire.
     pub expire: bool,
+    /// Replaces the table's limit on the count of snapshots, if it has one.
+    pub max_snapshots: Option<u64>,
     /// The limit on the count of snapshots spares those that were replaced within this time, for running queries.
     pub grace_ms: i64,
     /// Whether the table's directories are searched for orphan files. This reads every manifest.
@@ -52,6 +61,8 @@ pub struct Maintenance<'a> {
     pub undeleted: Option<&'a Mutex<Vec<String>>>,
     /// A lock that the other writers of this process hold while they commit. The step holds it only for its commits.
     pub turn: Option<&'a Mutex<()>>,
+    /// A lock that concurrent steps hold for their large merges, which take much memory.
+    pub large_merges: Option<&'a Mutex<()>>,
     /// The maximum live data that the step rewrites, apart from one larger file that is mostly deleted. Files stop
     /// growing at half of this.
     pub max_rewrite_bytes: u64,
@@ -66,6 +77,8 @@ pub struct Maintained {
     pub rewritten_data_files: usize,
     /// Delete files that were merged, applied or dropped.
     pub rewritten_delete_files: usize,
+    /// Whether the rewrite was committed, and its budget may have left more files.
+    pub is_partial: bool,
     /// Snapshots that expired.
     pub expired_snapshots: usize,
     /// Files of any kind that were deleted from storage after their snapshots expired.
@@ -78,6 +91,7 @@ pub struct Maintained {
 pub(super) struct Step<'a> {
     pub table: &'a mut Table,
     pub options: &'a Maintenance<'a>,
+    pub began: Instant,
     pub done: Maintained,
     /// Why a file could not be deleted. The rest of the step continues, so that the table's metadata stays small.
     pub failed_deletion: Option<StorageError>,
@@ -88,6 +102,11 @@ pub(super) struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
+    /// The time for a new snapshot. Its parent's age counts from there, so the step's duration must not add to that.
+    pub(super) fn commit_ms(&self) -> i64 {
+        self.options.now_ms.saturating_add(self.began.elapsed().as_millis() as i64)
+    }
+
     /// Waits for the other writers of this process, and adopts their commits.
     pub(super) fn take_turn(&mut self) -> Result<Option<MutexGuard<'a, ()>>> {
         let Some(turn) = self.options.turn else { return Ok(None) };

@@ -4,7 +4,6 @@ use super::error::StorageError;
 use bytes::Bytes;
 use levada_store::OpenUpload;
 use std::{
-    collections::BTreeMap,
     fmt::Debug,
     io::{self, Read, Write},
     ops::Range,
@@ -78,8 +77,6 @@ pub trait Upload: Write + Send {
 pub(crate) struct Listing {
     pub files: Vec<String>,
     pub directories: Vec<String>,
-    /// The entity tag of each file, which changes with its content. A local file has none.
-    pub tags: BTreeMap<String, String>,
 }
 
 /// What a catalog without a server needs beyond [`Storage`].

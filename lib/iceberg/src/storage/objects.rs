@@ -180,8 +180,6 @@ impl Directories for ObjectStorage {
         while let Some(page) = next {
             let page = object.checked(object.store.list_directory(&*object.observer, &prefix, &page))?;
             listing.files.extend(page.objects.iter().filter_map(|listed| name_of(&listed.key)));
-            let tagged = page.objects.iter().filter(|listed| !listed.version.is_empty());
-            listing.tags.extend(tagged.filter_map(|listed| Some((name_of(&listed.key)?, listed.version.clone()))));
             listing.directories.extend(page.directories.iter().filter_map(|key| name_of(key)));
             next = page.next;
         }

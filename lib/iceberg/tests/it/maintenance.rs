@@ -136,6 +136,37 @@ fn a_large_file_gets_its_deletes_merged_until_it_is_mostly_deleted() {
     assert!(fixture.table.live_files(MAIN_BRANCH).unwrap().data.is_empty());
 }
 
+#[test]
+fn an_idle_table_is_rewritten_after_an_hour_and_then_loses_its_old_files() {
+    const MINUTE_MS: i64 = 60_000;
+    let mut fixture = Fixture::key_value(0, &[]);
+    let began_ms = fixture.now_ms;
+    fixture.upsert(MAIN_BRANCH, (0..1000).map(|id| (id, id)));
+    fixture.commit(MAIN_BRANCH, fixture.prepare(MAIN_BRANCH, &(0..50).map(|id| (id, None)).collect()));
+
+    let mut options = Maintenance {
+        deleted_share: Some(DeletedShare { young_percent: 20, old_percent: 2 }),
+        max_snapshots: Some(1),
+        grace_ms: 30 * MINUTE_MS,
+        max_rewrite_bytes: 20_000,
+        ..fixture.options(MAIN_BRANCH)
+    };
+    let mut steps = Vec::new();
+    while let Some(now_ms) = fixture.table.next_step_ms(&options).unwrap() {
+        options.now_ms = now_ms;
+        let done = fixture.table.maintain(&fixture.catalog, &fixture.ident, &options).unwrap();
+        steps.push((
+            (now_ms - began_ms) / MINUTE_MS,
+            done.rewritten_data_files,
+            done.expired_snapshots,
+            done.is_partial,
+        ));
+    }
+
+    assert_eq!(steps, [(32, 0, 1, false), (60, 1, 0, true), (90, 0, 1, false)]);
+    assert_eq!((fixture.stored("data", "").len(), fixture.rows(MAIN_BRANCH).len()), (1, 950));
+}
+
 fn fragmented(properties: &[(&str, &str)]) -> Fixture {
     let mut fixture = Fixture::key_value(0, properties);
     for id in 0..4 {

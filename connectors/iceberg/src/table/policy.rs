@@ -1,0 +1,84 @@
+//! Decides how many snapshots a table keeps and when its files are rewritten, unless a user has chosen that. Pure.
+//!
+//! A property that has the value which the sink stores, or has stored in an earlier release, is not a user's choice
+//! unless the configuration has it too.
+
+use crate::config::Settings;
+use levada_iceberg::{DEFAULT_MAX_SNAPSHOTS, DELETED_PERCENT, DeletedShare, MAX_SNAPSHOTS};
+use std::{collections::BTreeMap, time::Duration};
+
+/// From this commit interval, half an hour has so few snapshots that they do not slow the commits.
+const LONG_INTERVAL: Duration = Duration::from_secs(60);
+/// Half an hour for a running query, and a minute for the commit that replaces its snapshot.
+const LONG_GRACE_MS: i64 = 31 * 60_000;
+/// A history's earlier snapshots hold hardly any other files, so it keeps those of a busy half hour also when it is idle.
+const HISTORY_SNAPSHOTS: u64 = 30;
+
+/// With 2 %, a query of a few columns takes DuckDB up to twice as long as without deletes. But a busy table would
+/// write 50 rows for each update.
+const CURRENT_SHARE: DeletedShare = DeletedShare { young_percent: 20, old_percent: 2 };
+/// What releases up to 0.4.0 have stored in a current table.
+const FORMER_DELETED_PERCENT: &str = "2";
+
+/// The values for the fields of [`levada_iceberg::Maintenance`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Policy {
+    pub grace_ms: i64,
+    pub max_snapshots: Option<u64>,
+    pub deleted_share: Option<DeletedShare>,
+}
+
+impl Policy {
+    pub(super) fn of(properties: &BTreeMap<String, String>, settings: &Settings) -> Self {
+        let is_chosen = |key: &str, default: &str| {
+            let is_configured = settings.create_properties.get(key).is_some_and(|value| value.trim() == default);
+            let is_changed = properties.get(key).is_some_and(|value| value != default);
+            is_configured || is_changed || settings.write_properties.contains_key(key)
+        };
+
+        let keys = &settings.keys;
+        let is_long = keys.commit_interval >= LONG_INTERVAL;
+        let keeps_half_hour = keys.is_history() && is_long && !is_chosen(MAX_SNAPSHOTS, DEFAULT_MAX_SNAPSHOTS);
+        let is_paced = keys.is_current() && !is_chosen(DELETED_PERCENT, FORMER_DELETED_PERCENT);
+        Self {
+            grace_ms: if is_long { LONG_GRACE_MS } else { 60_000 },
+            max_snapshots: keeps_half_hour.then_some(if keys.is_current() { 1 } else { HISTORY_SNAPSHOTS }),
+            deleted_share: is_paced.then_some(CURRENT_SHARE),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::testkit::config;
+
+    #[test]
+    fn a_users_choice_wins_but_a_stored_default_does_not() {
+        const UPSERT: &str = "iceberg.tables.upsert-mode-enabled";
+        let current = [
+            ("preset", "changes"),
+            (UPSERT, "true"),
+            ("iceberg.tables.dynamic-enabled", "true"),
+            ("iceberg.tables.name-template", "${topic}"),
+            ("iceberg.tables.debezium-enabled", "false"),
+            ("iceberg.catalog.type", "hadoop"),
+            ("iceberg.catalog.warehouse", "/warehouse"),
+        ];
+
+        for (stored, key, expected) in [
+            (["100", "2"], (UPSERT, "true"), (Some(1), true)),
+            (["500", "5"], (UPSERT, "true"), (None, false)),
+            (["100", "2"], (UPSERT, "false"), (Some(HISTORY_SNAPSHOTS), false)),
+            (["100", "2"], ("iceberg.control.commit.interval-ms", "59000"), (None, true)),
+            (["100", "2"], ("iceberg.tables.auto-create-props.levada.history.max-snapshots", "100"), (None, true)),
+            (["100", "2"], ("iceberg.tables.auto-create-props.levada.rewrite.deleted-percent", "2"), (Some(1), false)),
+            (["100", "2"], ("iceberg.tables.write-props.levada.rewrite.deleted-percent", "9"), (Some(1), false)),
+        ] {
+            let settings = Settings::read(&config(current.into_iter().chain([key]))).unwrap();
+            let names = [MAX_SNAPSHOTS, DELETED_PERCENT].map(str::to_owned);
+            let policy = Policy::of(&names.into_iter().zip(stored.map(str::to_owned)).collect(), &settings);
+            assert_eq!((policy.max_snapshots, policy.deleted_share.is_some()), expected, "{stored:?}, {key:?}");
+        }
+    }
+}
