@@ -9,7 +9,7 @@ use levada_connector_api::{
 };
 use levada_iceberg::{
     Change, Field, PartitionSpec, SnapshotRef, Table, TableUpdate, Type,
-    catalog::{Catalog, NewTable, TableIdent},
+    catalog::{Catalog, CatalogError, NewTable, TableIdent},
 };
 use serde_json::Value as Json;
 use std::{
@@ -147,7 +147,10 @@ impl Warehouse {
         let change =
             Change { snapshot_id: levada_iceberg::new_snapshot_id(), added, remove_all: true, ..Change::default() };
         let commit = table.stage("main", &change, now_ms()).unwrap().commit;
-        self.catalog.inner.commit(&ident(name), &commit.requirements, &commit.updates).unwrap();
+
+        // During the commit of one table, another's may come first.
+        let outcome = self.catalog.inner.commit(&ident(name), &commit.requirements, &commit.updates);
+        assert!(matches!(outcome, Ok(_) | Err(CatalogError::Conflict(_))), "{outcome:?}");
     }
 }
 
