@@ -186,9 +186,9 @@ impl<'a> Properties<'a> {
         Ok(if self.enabled("commit.manifest-merge.enabled")? { count } else { u64::MAX })
     }
 
-    /// The length of the metadata log. A table that limits its `snapshots` has no use for the versions before them.
-    pub(crate) fn previous_versions(self, snapshots: usize) -> Result<usize> {
-        let default = if self.0.contains_key(MAX_SNAPSHOTS) { snapshots.clamp(10, 100) } else { 100 };
+    /// The length of the metadata log. By default, a table that limits its snapshots keeps only its `recent` versions.
+    pub(crate) fn previous_versions(self, recent: usize) -> Result<usize> {
+        let default = if self.0.contains_key(MAX_SNAPSHOTS) { recent.clamp(10, 100) } else { 100 };
         Ok(self.number("write.metadata.previous-versions-max")?.map_or(default, |count| count.max(1) as usize))
     }
 

@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Stands for the schema or the partition spec that the same commit added.
 const LAST_ADDED: i32 = -1;
+/// A reader that has learned a version's name opens its file within this time.
+const RECENT_MS: i64 = 600_000;
 
 /// What must hold for a commit to be applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -356,7 +358,9 @@ impl TableMetadata {
         let entry =
             MetadataLogEntry { metadata_file: previous_location.to_owned(), timestamp_ms: self.last_updated_ms };
         next.metadata_log.push(entry);
-        let kept = Properties(&next.properties).previous_versions(next.snapshots.len())?;
+        let is_recent = |entry: &&MetadataLogEntry| entry.timestamp_ms > next.last_updated_ms.saturating_sub(RECENT_MS);
+        let kept =
+            Properties(&next.properties).previous_versions(next.metadata_log.iter().filter(is_recent).count())?;
         next.metadata_log.drain(..next.metadata_log.len().saturating_sub(kept));
         Ok(next)
     }

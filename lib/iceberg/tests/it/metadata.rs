@@ -21,6 +21,21 @@ fn unknown_attributes_survive_a_commit() {
 }
 
 #[test]
+fn a_table_that_limits_its_snapshots_logs_only_its_recent_versions() {
+    let limited = (MAX_SNAPSHOTS, "100");
+    for (properties, interval_ms, expected) in [
+        (&[limited][..], 120_000, 10),
+        (&[limited][..], 20_000, 29),
+        (&[limited, ("write.metadata.previous-versions-max", "35")][..], 120_000, 35),
+        (&[][..], 120_000, 40),
+    ] {
+        let first = TableMetadata::new("/t", &every_type(), &PartitionSpec::default(), strings(properties), 0);
+        let last = (1..=40).fold(first.unwrap(), |table, commit| table.apply(&[], "v", commit * interval_ms).unwrap());
+        assert_eq!(last.metadata_log.len(), expected, "{properties:?}");
+    }
+}
+
+#[test]
 fn other_format_versions_are_rejected_with_the_fix() {
     for (version, fix) in [(1, "upgrade it"), (4, "format-version=2")] {
         let json = json!({"format-version": version, "location": "/t", "last-updated-ms": 1, "last-column-id": 1, "refs": null});
