@@ -7,13 +7,14 @@ import pathlib
 import re
 import socket
 import statistics
+import tempfile
 import time
 import urllib.parse
 from collections.abc import Callable
 
 from age_nodes import LIMIT_SECONDS, Builds, Node, scenario
 from lake_costs import INTERVAL
-from measure import cpu_seconds, figure, fresh, levada
+from measure import cpu_seconds, figure, levada
 from relay import WINDOW_BYTES, forward_delayed, relay
 from shapes import compared_builds, print_side_by_side
 from verify import TABLE as WIDE_TABLE
@@ -66,14 +67,16 @@ def rounds(builds: Builds, size: float) -> Figures:
     definition = ";".join(WIDE_TABLE.format(rows=1).replace("items", table) for table in tables)
     credentials = {f"iceberg.catalog.s3.{key}": "administrator" for key in ("access-key-id", "secret-access-key")}
     delayed = functools.partial(forward_delayed, delay=REQUEST_SECONDS)
-    with (iceberg_servers.minio(fresh(f"age-minio-{build}")) as store,
+    # The store's syncs would add to its delay.
+    with (tempfile.TemporaryDirectory(dir="/dev/shm") as home, iceberg_servers.minio(pathlib.Path(home)) as store,
           relay(urllib.parse.urlsplit(store).port or 0, delayed, watch) as port,
           scenario("rounds", builds, definition) as run):
         iceberg_servers.create_bucket(store, "administrator", "administrator")
         (node,) = run.nodes
         warehouse = Warehouse(f"s3://{iceberg_servers.BUCKET}/tables", s3=f"http://127.0.0.1:{port}")
-        node.add_sink("current", warehouse, credentials | {INTERVAL: str(ROUND_INTERVAL_MS)})
         node.add_source(run.server)
+        levada.wait_for(lambda: node.topics() > len(tables), LIMIT_SECONDS, node.log_tail)
+        node.add_sink("current", warehouse, credentials | {INTERVAL: str(ROUND_INTERVAL_MS)})
         levada.wait_for(lambda: all(len(times) >= 2 for times in hints.values()), LIMIT_SECONDS, node.log_tail)
 
         deadline = time.monotonic() + LIMIT_SECONDS

@@ -71,6 +71,9 @@ class Node(levada.Daemon):
             "publication.name": self.build, "database.hostname": "127.0.0.1", "database.port": str(server.port),
             "database.user": "postgres", "database.dbname": "postgres"})
 
+    def topics(self) -> int:
+        return len(self.worker.get("/connectors/bench/topics").body["bench"]["topics"])
+
     def cli(self, *words: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run([self.binary, *words, "--url", self.rest_url], capture_output=True, text=True, check=False)
 

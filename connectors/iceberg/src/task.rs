@@ -87,7 +87,7 @@ impl SinkTask for IcebergTask {
                 .open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
         };
         let pages = Arc::new(Pages::new(settings.spill_directory()));
-        let (names, directory, spare_indexes, large_reads, status, stepped_at) = Default::default();
+        let (names, directory, spare_indexes, large_reads, status, last_step) = Default::default();
         let services = Arc::new(Services {
             settings,
             catalog,
@@ -98,7 +98,7 @@ impl SinkTask for IcebergTask {
             spare_indexes,
             large_reads,
             status,
-            stepped_at,
+            last_step,
         });
         let mut tables = BTreeMap::new();
         for name in services.settings.keys.tables.iter().filter(|_| !services.settings.keys.is_mirror()) {

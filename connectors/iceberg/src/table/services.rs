@@ -35,8 +35,8 @@ pub(crate) struct Services {
     pub large_reads: Mutex<()>,
     /// The task's last report between commits.
     pub status: Mutex<Progress>,
-    /// When a step was last reported.
-    pub stepped_at: Mutex<Option<Instant>>,
+    /// The time and the numbers of the step that was last reported.
+    pub last_step: Mutex<Option<(Instant, Done)>>,
 }
 
 impl Services {
@@ -48,12 +48,16 @@ impl Services {
     /// Reports the steps of a long call, which keeps the runtime from taking it for a hung one. A report replaces the
     /// previous one, so it repeats the tables and gauges.
     pub(crate) fn report_step(&self, phase: &str, done: usize, total: usize) {
-        let mut stepped_at = self.stepped_at.lock();
-        if self.status.lock().items.len() > FEW_TABLES && stepped_at.is_some_and(|at| at.elapsed() < STEP_INTERVAL) {
+        let rows = Done { done: done as u64, total: Some(total as u64) };
+        let mut last_step = self.last_step.lock();
+        // Equal numbers are no progress for the runtime, and must not take the place of those that follow.
+        let is_superfluous = |(at, last): &(Instant, Done)| at.elapsed() < STEP_INTERVAL || *last == rows;
+        if self.status.lock().items.len() > FEW_TABLES && last_step.as_ref().is_some_and(is_superfluous) {
             return;
         }
-        *stepped_at = Some(Instant::now());
-        let (rows, status) = (Some(Done { done: done as u64, total: Some(total as u64) }), self.status.lock().clone());
-        self.context.set_progress(Progress { phase: phase.to_owned(), rows, ..status });
+
+        *last_step = Some((Instant::now(), rows));
+        let status = self.status.lock().clone();
+        self.context.set_progress(Progress { phase: phase.to_owned(), rows: Some(rows), ..status });
     }
 }
