@@ -67,24 +67,6 @@ class Directory:
         (self.path / name).unlink()
 
 
-class Bucket:
-    def __init__(self, client: Any, name: str, slow_store: SlowStore, slow_url: str) -> None:
-        self.client = client
-        self.slow_store = slow_store
-        self.current_keys = {"iceberg.catalog.s3.endpoint": slow_url}
-        self.name = name
-        self.keys = {"connector.class": "S3Sink", "s3.bucket.name": name, "store.url": client.meta.endpoint_url,
-                     "aws.access.key.id": "key", "aws.secret.access.key": "secret"}
-        client.create_bucket(Bucket=f"{name}-current", CreateBucketConfiguration={"LocationConstraint": client.meta.region_name})
-        self.warehouse = Warehouse(f"s3://{name}-current/tables", s3=client.meta.endpoint_url)
-
-    def copy_to(self, directory: Path) -> None:
-        download(self.client, self.name, directory)
-
-    def remove(self, name: Path) -> None:
-        self.client.delete_object(Bucket=self.name, Key=str(name))
-
-
 class SlowStore:
     """Delays the requests of the current tables, and notices when the commits of two tables overlap."""
 
@@ -103,6 +85,24 @@ class SlowStore:
         for table in written:
             self.writing.remove(table)
         return request.forward()
+
+
+class Bucket:
+    def __init__(self, client: Any, name: str, slow_store: SlowStore, slow_url: str) -> None:
+        self.client = client
+        self.slow_store = slow_store
+        self.current_keys = {"iceberg.catalog.s3.endpoint": slow_url}
+        self.name = name
+        self.keys = {"connector.class": "S3Sink", "s3.bucket.name": name, "store.url": client.meta.endpoint_url,
+                     "aws.access.key.id": "key", "aws.secret.access.key": "secret"}
+        client.create_bucket(Bucket=f"{name}-current", CreateBucketConfiguration={"LocationConstraint": client.meta.region_name})
+        self.warehouse = Warehouse(f"s3://{name}-current/tables", s3=client.meta.endpoint_url)
+
+    def copy_to(self, directory: Path) -> None:
+        download(self.client, self.name, directory)
+
+    def remove(self, name: Path) -> None:
+        self.client.delete_object(Bucket=self.name, Key=str(name))
 
 
 class Run:
