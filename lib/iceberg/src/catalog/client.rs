@@ -148,8 +148,9 @@ impl CatalogClient {
     /// Returns the body of a successful response. Unless the catalog throttles it, only a read is retried.
     pub(super) fn send(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<Bytes, CatalogError> {
         let (mut retries, is_read) = (0, request.method == Method::GET || request.effect == Effect::Read);
+        let started = Instant::now();
         loop {
-            match self.send_once(request, headers) {
+            match self.send_patiently(request, headers, started) {
                 Err(CatalogError::Unavailable(_)) if is_read && retries < RETRIES && !self.observer.cancelled() => {
                     thread::sleep(BACKOFF.delay(retries));
                     retries += 1;
@@ -159,8 +160,13 @@ impl CatalogClient {
         }
     }
 
-    fn send_once(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<Bytes, CatalogError> {
-        let (started, mut retries) = (Instant::now(), 0);
+    fn send_patiently(
+        &self,
+        request: &Request<'_>,
+        headers: &HeaderMap,
+        started: Instant,
+    ) -> Result<Bytes, CatalogError> {
+        let mut retries = 0;
         let mut response = self.authenticated_exchange(request, headers)?;
         while self.is_throttled(&response) && started.elapsed() < THROTTLED_FOR && !self.observer.cancelled() {
             let random = f64::from(RandomState::new().hash_one(retries) as u32) / f64::from(u32::MAX);
