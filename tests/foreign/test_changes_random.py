@@ -416,9 +416,9 @@ class Run:
             for table in TABLES:
                 self.write(table)
 
-        def overlaps(store: SlowStore) -> bool:
+        def overlaps(slow_store: SlowStore) -> bool:
             write_all()
-            return store.overlap.wait(2)
+            return slow_store.overlap.wait(2)
 
         for _attempt in range(3):
             self.check()
