@@ -35,7 +35,7 @@ def clock_library() -> pathlib.Path:
     return preloaded_library("shift_clock")
 
 
-class Node(levada.Daemon):
+class Node(levada.Daemon):  # type: ignore[misc]
     """A node with a simulated wall clock."""
 
     def __init__(self, scenario: str, build: str, binary: pathlib.Path) -> None:
