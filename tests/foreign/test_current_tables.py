@@ -20,6 +20,7 @@ from test_changes import FILES, create, database, pg, source  # noqa: F401
 from test_changes_edges import cli
 from test_changes_iceberg import GUIDE
 from test_changes_verify import DIFFERENT, EQUAL, counts, verify
+from test_data_health import problems
 
 CURRENT = json.loads(GUIDE.split("## Current tables")[1].split("--json '")[1].split("'")[0])["config"]
 ADDED = ["__op", "__commit_time", "__offset"]
@@ -129,6 +130,41 @@ def test_values_leave_the_files_and_the_manifests(daemons: Any, pg: postgres.Ser
     pg.sql("DELETE FROM t WHERE id = 1; UPDATE t SET name = 'new' WHERE id = 2; ALTER TABLE idle DROP extra")
     tables.expect_stored({"m kept"}, words)
     tables.expect("idle", [(1,)])
+    assert problems(tables.worker, "lake", "old_table_kept") == []
+
+    pg.sql("ALTER TABLE t RENAME TO renamed")
+    tables.expect_report("table shop.public.t keeps its rows")
+    [report] = problems(tables.worker, "lake", "old_table_kept")
+    assert cli(tables.daemon, *report["diagnostic"]["remedies"][-1]["action"]["command"][1:]).returncode == 0
+    eventually(lambda: problems(tables.worker, "lake", "old_table_kept"), [], tables.worker)
+
+
+@pytest.mark.slow
+def test_the_report_of_an_old_table_ends_when_it_returns_or_is_dropped(daemons: Any, database: Any) -> None:  # noqa: F811
+    def reported() -> list[str]:
+        return [one["diagnostic"]["table"] for one in problems(tables.worker, "lake", "old_table_kept")]
+
+    database.sql("CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
+    tables = Tables(daemons(), source(database), ERASURE, schema="copy")
+    tables.expect("t", [(1,)])
+
+    database.sql("ALTER TABLE copy.t RENAME TO " + ("u" if isinstance(database, postgres.Server) else "copy.u"))
+    eventually(reported, ["shop.copy.t"], tables.worker)
+    tables.expect("u", [(1,)])
+
+    database.sql("ALTER TABLE copy.u RENAME TO " + ("t" if isinstance(database, postgres.Server) else "copy.t"))
+    eventually(reported, ["shop.copy.u"], tables.worker)
+
+    shutil.rmtree(tables.warehouse.directory("shop.copy.u"))
+    [report] = problems(tables.worker, "lake", "old_table_kept")
+    assert cli(tables.daemon, *report["diagnostic"]["remedies"][-1]["action"]["command"][1:]).returncode == 0
+
+    for restarts in (False, True):
+        if restarts:
+            tables.daemon.restart()
+        database.sql(f"INSERT INTO copy.t VALUES ({2 + restarts})")
+        tables.wait_until_complete()
+        assert tables.worker.get("/v1/connectors/lake/health").body["state"] == "HEALTHY", cli(tables.daemon, "why").stdout
 
 
 @pytest.mark.slow

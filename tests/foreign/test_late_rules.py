@@ -5,6 +5,7 @@ from confluent_kafka import Producer, TopicPartition
 
 import admin
 import levada
+import postgres
 from change_files import current_rows, eventually
 from test_changes import FILES, database, pg, source  # noqa: F401
 from test_data_health import problems
@@ -116,3 +117,22 @@ def test_a_topic_that_was_deleted_before_its_rule_causes_no_warning(daemons, dat
     levada.wait_for(lambda: "shop.copy.staff" in client.list_topics(timeout=30).topics, 60, lake.why)
 
     assert steps(lake)[-1] == ["resync", "shop", "copy.people"]
+
+
+@pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=SLOW)], indirect=True)
+def test_a_rule_for_a_renamed_table_covers_its_former_topic(daemons, database):  # noqa: F811
+    database.sql(TABLES)
+    lake = Lake(daemons(), database)
+    eventually(lambda: current_rows(lake.node.directory / "lake/shop.copy.people", "email"), [("private",)], lake.rest)
+
+    database.sql("ALTER TABLE copy.people RENAME TO " + ("users" if isinstance(database, postgres.Server) else "copy.users"))
+    database.sql("ALTER TABLE copy.users ADD phone varchar(20)")
+    lake.run("verify", "lake")
+    former = NEW_FILES | {"topics.regex": "shop[.]copy[.]people"}
+
+    lake.run("pipelines", "edit", "shop", "--mask-column", "users.phone", "--yes")
+    assert forecast(lake, former) == []
+
+    lake.run("pipelines", "edit", "shop", "--mask-column", "users.email", "--yes")
+    [warning] = forecast(lake, former)
+    assert "clear values of copy.users.email, because" in warning["message"]

@@ -36,6 +36,15 @@ levada_connector_api::declare_kinds! {
     /// files still have them. Correct the cause in the report.
     pub(crate) ERASURE_OVERDUE = "erasure_overdue", ExposedData, WithCondition;
 
+    /// The source table of a current table was renamed, dropped or excluded. No delete reaches its rows, so they stay
+    /// despite `iceberg.maintenance.erase-within-ms`. Drop the table with its files, and dismiss the report. It also
+    /// ends if the source table returns.
+    pub(crate) OLD_TABLE_KEPT = "old_table_kept", ExposedData, AtDismissal;
+
+    /// The sink cannot create the table of an empty source table, or give it the present columns, so a query of it can
+    /// fail. Correct the cause in the report before the table gets rows.
+    pub(crate) EMPTY_TABLE_MISSING = "empty_table_missing", None, WithCondition, notable;
+
     /// One topic feeds more tables than the sink can track in its offsets, so it may not notice when one of them is
     /// restored from a backup. Rewind the sink's offsets after such a restore.
     pub(crate) UNTRACKED_TABLES = "untracked_tables", MissingData, WithCondition;

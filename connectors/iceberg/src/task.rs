@@ -3,6 +3,7 @@
 use crate::{
     assignment::{AFTER_DELETE, Assignment, Previous, Slot},
     config::{Routing, Settings},
+    empty_tables::EmptyTables,
     error::{self, Failure, restart},
     event::{Action, Event},
     index::Pages,
@@ -17,6 +18,7 @@ use levada_connector_api::{
     Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Gauge, ItemProgress,
     Progress, Projection, Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TaskState, TopicPartition,
     block::{RecordRef, SinkBlock},
+    extension::Response,
 };
 use levada_connector_support::problems::Problems;
 use levada_iceberg::catalog::Catalog;
@@ -112,6 +114,7 @@ impl SinkTask for IcebergTask {
             tables,
             schedule: Schedule::default(),
             upkeep: Upkeep::default(),
+            empty_tables: EmptyTables::default(),
             rewind: None,
             offered: Vec::new(),
             snapshots: 0,
@@ -168,6 +171,11 @@ impl SinkTask for IcebergTask {
         true
     }
 
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        let Some(running) = &self.running else { return Ok(None) };
+        running.empty_tables.serve(name, request, &running.services, &running.problems)
+    }
+
     fn stop(&mut self) {
         self.running = None;
     }
@@ -200,6 +208,7 @@ struct Running {
     tables: BTreeMap<Arc<str>, Lane>,
     schedule: Schedule,
     upkeep: Upkeep,
+    empty_tables: EmptyTables,
     /// While this is set, records are ignored and no offset advances.
     rewind: Option<Rewind>,
     /// The result of the last `pre_commit`.
@@ -743,7 +752,7 @@ impl Running {
         let findings = tables().flat_map(|(_, table)| table.findings()).chain(self.maintainer.unreadable());
         self.problems.set(
             "tables",
-            findings.chain(failed).chain(unerased).chain(self.upkeep.finding(&self.services.settings)).collect(),
+            findings.chain(failed).chain(unerased).chain(self.upkeep.findings(&self.services.settings)).collect(),
         );
         let item = |(name, lane): (&Arc<str>, &Lane)| {
             let table = &lane.table;

@@ -5,6 +5,7 @@ use crate::{
     config::{NO_ERASURE, Settings},
     erasure::FailedErasure,
     error::Failure,
+    gone_tables,
     kinds::ERASURE_OVERDUE,
     lane::Lane,
     table::{Maintainer, Services, TableSink, fingerprint},
@@ -30,6 +31,8 @@ pub(crate) struct Upkeep {
     idle: BTreeMap<Arc<str>, Vec<TableSink>>,
     /// With the time of the last attempt.
     failed_search: Option<(Instant, FailedErasure)>,
+    /// The reports on the tables that no delete reaches.
+    gone: Vec<Diagnostic>,
 }
 
 impl Upkeep {
@@ -54,12 +57,21 @@ impl Upkeep {
             });
         }
 
-        for table in lanes.values().map(|lane| &lane.table).chain(self.idle.values().flatten()) {
+        let idle = self.idle.iter().flat_map(|(topic, tables)| tables.iter().map(move |table| (&**topic, table)));
+        let tables = lanes.iter().map(|(topic, lane)| (&**topic, &lane.table)).chain(idle);
+        for (_, table) in tables.clone() {
             table.erase_within(limit, maintainer);
+        }
+        if keys.is_current() {
+            self.gone = gone_tables::check(tables, services);
         }
     }
 
-    pub(crate) fn finding(&self, settings: &Settings) -> Option<Diagnostic> {
+    pub(crate) fn findings(&self, settings: &Settings) -> impl Iterator<Item = Diagnostic> {
+        self.gone.iter().cloned().chain(self.overdue_erasure(settings))
+    }
+
+    fn overdue_erasure(&self, settings: &Settings) -> Option<Diagnostic> {
         if settings.keys.erase_within_ms.is_some() && settings.catalog.is_s3_tables() {
             return Some(Diagnostic::degraded(NO_ERASURE).with_kind(ERASURE_OVERDUE));
         }

@@ -77,7 +77,7 @@ impl SourceTask for PostgresSourceTask {
             let _ = context.store_offset(unused, None);
         }
         let (table_changes, inbox) =
-            (Arc::new(TableChanges::load(&typed, filters.clone(), &*context)?), Arc::default());
+            (Arc::new(TableChanges::load(&typed, &config, filters.clone(), &*context)?), Arc::default());
         if typed.preset.is_mirror() {
             handover.restore_copies(offset::histories(&typed.capture.topic_prefix, &offsets));
         }

@@ -147,6 +147,11 @@ pub struct ConsumerOptions {
 }
 
 impl ConsumerOptions {
+    /// Whether the subscription has `topic`, or would have it if it existed.
+    pub fn selects(&self, topic: &str) -> bool {
+        self.topics.iter().any(|named| named == topic) || self.pattern_selects(topic)
+    }
+
     /// Whether `topics_regex` selects `topic`. Returns false if the match exceeds the step limit.
     pub(crate) fn pattern_selects(&self, topic: &str) -> bool {
         !self.excluded_topics.iter().any(|excluded| excluded == topic)

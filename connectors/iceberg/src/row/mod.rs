@@ -13,6 +13,7 @@ pub(crate) mod hazards;
 mod key;
 mod mapper;
 mod project;
+pub(crate) mod redefinition;
 pub(crate) mod replacement;
 mod scalar;
 pub(crate) mod schema;

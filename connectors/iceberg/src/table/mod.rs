@@ -16,6 +16,7 @@ mod moves;
 mod pacing;
 mod pending;
 mod plan;
+mod provisional;
 mod rename;
 mod services;
 mod sink;

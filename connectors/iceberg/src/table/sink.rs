@@ -5,6 +5,7 @@ use super::{
     buffer::{Incomplete, Kind, Operation, detached},
     current::Binding,
     history::History,
+    provisional::is_provisional,
     target::{Target, loaded},
 };
 use crate::{
@@ -71,6 +72,8 @@ pub(crate) struct TableSink {
     /// Whether the table must be loaded before the next record.
     is_stale: bool,
     missing_since: Option<Instant>,
+    /// Whether the next record defines the columns of the existing table.
+    pub(super) is_provisional: bool,
     /// Whether this task has routed a Debezium event here.
     has_changes: bool,
     checked_schemas: Vec<Arc<connect::Schema>>,
@@ -138,6 +141,7 @@ impl TableSink {
             binding: Binding::default(),
             is_stale: true,
             missing_since: None,
+            is_provisional: false,
             has_changes: false,
             checked_schemas: Vec::new(),
             mismatches: Mismatches { signatures: Vec::new(), since: Instant::now() },
@@ -285,6 +289,7 @@ impl TableSink {
             .history_of
             .clone()
             .map(|topic| History::new(topic, &loaded.metadata, &target.branch, &services.settings));
+        self.is_provisional = self.history_of.is_some() && is_provisional(&loaded.metadata);
         self.is_stale = true;
         self.target.insert(Box::new(target)).refresh(loaded, services, assignment)?;
         self.is_stale = false;
@@ -313,6 +318,9 @@ impl TableSink {
             if event.has_row() {
                 self.create(event, services, assignment)?;
             }
+        }
+        if self.is_provisional && event.has_row() {
+            self.finalize(event, services, assignment)?;
         }
         if self.has_record(event.record, slot, assignment)? {
             return Ok(());
@@ -392,7 +400,8 @@ impl TableSink {
         ))
     }
 
-    fn create(&mut self, event: &Event<'_>, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+    /// The new table for rows with the types of an event.
+    pub(super) fn definition(&self, event: &Event<'_>, services: &Services) -> Result<NewTable, Failure> {
         let settings = &services.settings;
         let mut properties = settings.create_properties.clone();
         default_properties(&mut properties);
@@ -405,10 +414,20 @@ impl TableSink {
         } else {
             schema::create(event, &settings.keys, &self.settings)?
         };
+        Ok(NewTable { schema, spec, properties })
+    }
 
-        // A record that is rejected must not define the table.
-        Mapper::new(schema.clone(), "", &self.settings.id_columns, &settings.keys).map(event, &settings.keys)?;
-        let loaded = self.create_in_catalog(&NewTable { schema, spec, properties }, services)?;
+    /// Like [`Self::definition`]. A record that is rejected must not define the table.
+    pub(super) fn definition_by_record(&self, event: &Event<'_>, services: &Services) -> Result<NewTable, Failure> {
+        let keys = &services.settings.keys;
+        let new = self.definition(event, services)?;
+
+        Mapper::new(new.schema.clone(), "", &self.settings.id_columns, keys).map(event, keys)?;
+        Ok(new)
+    }
+
+    fn create(&mut self, event: &Event<'_>, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let loaded = self.create_in_catalog(&self.definition_by_record(event, services)?, services)?;
         let is_empty = loaded.metadata.snapshots.is_empty();
         self.adopt(loaded, None, services, assignment)?;
         if is_empty && self.history_of.is_none() {

@@ -19,7 +19,7 @@ use levada_connector_debezium::{
 };
 use levada_table_sync as cdc;
 use levada_table_sync::{
-    Continuity, Fact, Histories, Scan, StreamEvent, Unlogged,
+    Contents, Continuity, Fact, Histories, RowSchemas, Scan, StreamEvent, Unlogged,
     format::{Layout, LayoutColumn, Reload},
     source::{Copies, Observation, Phase, SeenTable, TableCopy},
 };
@@ -48,6 +48,8 @@ pub(crate) struct Tracker {
     seen: BTreeMap<TableName, SeenTable>,
     /// The ids of those that had no rows then.
     empty: BTreeSet<u64>,
+    /// What the histories get with the next complete scan.
+    contents: BTreeMap<String, Contents>,
     prefix: String,
     replaces_targets: bool,
     reads_new_tables: bool,
@@ -91,6 +93,7 @@ impl Tracker {
             lineages: Lineages::load(offsets.iter().filter_map(lineage)),
             seen: BTreeMap::new(),
             empty: BTreeSet::new(),
+            contents: BTreeMap::new(),
             prefix: prefix.clone(),
             replaces_targets: config.preset.replaces_targets,
             reads_new_tables: config.snapshot.new_tables != "off",
@@ -337,6 +340,12 @@ impl Tracker {
         self.seen.insert(name, seen);
     }
 
+    /// Takes whether a described table of a change log certainly has no rows.
+    pub(crate) fn note_contents(&mut self, table: &Table, is_empty: bool) {
+        let schemas = || RowSchemas::new(&table.value_schema, table.key_schema().as_deref());
+        self.contents.insert(table.name.clone(), if is_empty { Contents::Empty(schemas()) } else { Contents::Unknown });
+    }
+
     /// Makes the next scan describe a table again.
     pub(crate) fn forget(&mut self, name: &TableName) {
         self.seen.remove(name);
@@ -422,6 +431,9 @@ impl Tracker {
             }
             self.histories.begin_scan();
             self.histories.observe(&tables, &empty, scan.is_selected, now_ms);
+            for (name, contents) in std::mem::take(&mut self.contents) {
+                self.histories.note_contents(&name, contents, now_ms);
+            }
             for (name, early) in early_changes {
                 self.histories.streamed(&name, StreamEvent::Unlogged(early.cause()), now_ms);
             }

@@ -66,7 +66,8 @@ pub(super) fn step(capture: &mut Capture, is_located: bool, is_placing: bool, no
     if history.held.is_none() && history.needed.is_some_and(|(_, due)| at >= due) && (is_baseline || !is_placing) {
         let known = history.tracker.described().chain(history.unusable.keys()).cloned().collect();
         let reads_indexes = capture.config.preset.sends_indexes;
-        capture.commands.push_back(Command::Scan(ScanRequest { known, probes: history.has_observed, reads_indexes }));
+        let probes = history.has_observed || capture.config.preset.is_changes();
+        capture.commands.push_back(Command::Scan(ScanRequest { known, probes, reads_indexes }));
     }
     Ok(())
 }
@@ -166,7 +167,13 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
         let parts = scan.indexes.get(&table.table_name());
         seen.indexes = parts.map(|parts| numbered_indexes(parts, &table.columns, &seen.layout));
         mirror::follow(&mut table, &seen, capture)?;
-        capture.history.tracker.remember(table.table_name(), seen, is_empty);
+        if capture.config.preset.is_changes() {
+            capture.history.tracker.note_contents(&table, is_empty);
+        }
+
+        // Rows may have been removed without events while no task ran.
+        let was_followed = capture.history.has_observed;
+        capture.history.tracker.remember(table.table_name(), seen, is_empty && was_followed);
     }
     let Capture { history, planner, notices, commands, jobs, .. } = capture;
     let described: BTreeSet<_> = history.tracker.described().chain(history.unusable.keys()).collect();

@@ -1,7 +1,10 @@
 //! Detects changes of tables that send no row events: scans the catalog, and keeps the histories that the task stores as offsets
 //! (ADR 17). The stream of a mirror does that itself, so nothing is detected here.
 
-use super::machine::{Member, ScanPacer};
+use super::{
+    empty_tables,
+    machine::{Capture, Member, ScanPacer},
+};
 use crate::{
     catalog::{self, Horizon, TableId, TableIdentity},
     config::SourceConfig,
@@ -13,7 +16,7 @@ use crate::{
     offset,
     problems::Problems,
 };
-use levada_connector_api::{self as api, Checkpoint, Diagnostic, ErrorKind, SourceTaskContext};
+use levada_connector_api::{self as api, Checkpoint, Config, Diagnostic, ErrorKind, SourceTaskContext};
 use levada_table_sync::{
     Column, ColumnRules, Continuity, Histories, LogDetails, Revision, Scan, StreamEvent, Table, TableRecord,
 };
@@ -38,6 +41,7 @@ const INHERITED_ROWS: &str = "its snapshots include the rows of the tables that 
 /// The histories of a task's tables. They outlive its readers.
 pub(crate) struct TableChanges {
     config: SourceConfig,
+    raw: Config,
     histories: Mutex<Histories>,
     /// Held during a scan, so that no scan is observed after a later one.
     scanner: tokio::sync::Mutex<Scanner>,
@@ -73,7 +77,7 @@ fn partition(config: &SourceConfig, table: String) -> api::SourcePartition {
 
 impl TableChanges {
     /// Loads the stored histories.
-    pub(crate) fn load(config: &SourceConfig, filters: Filters, context: &dyn SourceTaskContext) -> api::Result<Self> {
+    pub(crate) fn load(config: &SourceConfig, raw: &Config, filters: Filters, context: &dyn SourceTaskContext) -> api::Result<Self> {
         let mut histories =
             Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?))
                 .archiving(config.preset.archives_partitions)
@@ -98,6 +102,7 @@ impl TableChanges {
         };
         Ok(Self {
             config: config.clone(),
+            raw: raw.clone(),
             histories: Mutex::new(histories),
             scanner: tokio::sync::Mutex::new(scanner),
             is_outdated: AtomicBool::new(false),
@@ -295,6 +300,20 @@ impl TableChanges {
         scanner.continuity = Continuity::Streamed;
         scanner.has_observed = true;
         scanner.horizon = horizon;
+        self.examine_contents(&scanner.filters, sql, version).await
+    }
+
+    /// Finds the empty tables of a change log, which its sinks cannot learn from a record.
+    async fn examine_contents(&self, filters: &Filters, sql: &Sql, version: u32) -> Result<()> {
+        let oids: Vec<_> = self.histories().tables_to_examine(now_ms()).map(|id| id as u32).collect();
+        if oids.is_empty() || !self.config.preset.is_changes() {
+            return Ok(());
+        }
+
+        let planner = Capture::with_filters(&self.config, &self.raw, filters.clone(), 0, "").planner;
+        for (name, contents) in Box::pin(empty_tables::examine(sql, version, &self.config, planner, &oids)).await? {
+            self.histories().note_contents(&name, contents, now_ms());
+        }
         Ok(())
     }
 }

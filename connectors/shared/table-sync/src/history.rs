@@ -1,5 +1,6 @@
 //! The last identity and the recent changes of each table name, and their form as source offsets.
 
+mod contents;
 mod events;
 
 use crate::{
@@ -11,6 +12,7 @@ use crate::{
     diff::{diff, is_redefined, log_changes, suspect_rewrite},
     earlier_files::EarlierFiles,
     identity::{ColumnId, Table, is_default},
+    idle_tables::Contents,
     log_repair,
     partitions::{NewFiles, ProbedFiles},
     renames::{self, Renames},
@@ -137,6 +139,13 @@ pub struct History {
     /// How a query reads the files that no repair replaces.
     #[serde(skip_serializing_if = "is_default")]
     pub earlier: EarlierFiles,
+    /// Whether a change log's table has had rows. Earlier releases do not store it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub contents: Contents,
+    /// The topics of the table's former names, each with the highest number of its columns then. Earlier releases do not
+    /// store it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub former_topics: BTreeMap<String, i32>,
     /// Whether the running task has seen [`StreamEvent::PartitionRowChanged`].
     #[serde(skip)]
     pub has_changed_rows: bool,
@@ -186,6 +195,19 @@ impl History {
     fn only_key(&self) -> Option<Vec<String>> {
         let Some(table) = &self.identity else { return self.former_key.clone() };
         (!self.is_redefined || self.is_only_retyped).then(|| table.row_key().into_iter().map(str::to_owned).collect())
+    }
+
+    /// The former topics of its table, once that has `topic`.
+    fn topics_before(&self, topic: &str) -> BTreeMap<String, i32> {
+        let numbers = self.identity.iter().flat_map(|table| &table.columns).map(|column| column.number);
+
+        let mut topics = self.former_topics.clone();
+        if topics.len() >= MAX_NAMES {
+            topics.pop_first();
+        }
+        topics.insert(self.topic.clone(), numbers.max().unwrap_or(0));
+        topics.remove(topic);
+        topics
     }
 
     /// Whether `table` is the one that it describes, and has left its publication in between.
@@ -238,6 +260,9 @@ impl History {
 
     pub(crate) fn to_offset(&self) -> Map<String, Value> {
         match serde_json::to_value(self).unwrap_or_default() {
+            offset if matches!(self.contents, Contents::Empty(_)) && offset.to_string().len() > MAX_OFFSET_BYTES => {
+                Self { contents: Contents::Unknown, ..self.clone() }.to_offset()
+            }
             offset if self.identity.is_some() && offset.to_string().len() > MAX_OFFSET_BYTES => {
                 Self { identity: None, ..self.clone() }.to_offset()
             }
@@ -268,6 +293,8 @@ pub struct Histories {
     recent: BTreeMap<String, BTreeSet<String>>,
     /// How the events of a change log's new tables were written, until their first scan.
     unscanned: BTreeMap<String, Written>,
+    /// When each table may be examined for rows again, unless it is migrated first.
+    examine_at_ms: BTreeMap<String, i64>,
 }
 
 impl Histories {
@@ -365,6 +392,9 @@ impl Histories {
         if event == StreamEvent::RepeatedRead || is_unsendable {
             // A source that does not stream never scans, and a new table can have rows before its first scan.
             self.tables.entry(name.to_owned()).or_default();
+        }
+        if matches!(event, StreamEvent::Written(_)) {
+            self.note_events(name, now_ms);
         }
         if let StreamEvent::Written(facts) = &event
             && self.is_change_log
@@ -493,6 +523,7 @@ impl Histories {
     /// whether the configuration selects a table name.
     pub fn observe(&mut self, scan: &Scan, empty: &BTreeSet<u64>, is_selected: impl Fn(&str) -> bool, now_ms: i64) {
         let mixed_topics = self.mixed_topics(scan);
+        let by_id: BTreeMap<_, _> = self.tables.values().filter_map(|it| Some((it.identity.as_ref()?.id, it))).collect();
         let mut updated = Vec::new();
         for (name, (topic, table)) in &scan.tables {
             let (known, mut changes) = (self.tables.get(name), self.changes(name, table, scan));
@@ -546,6 +577,7 @@ impl Histories {
                     change.removes_rows = false;
                 }
             }
+            history.former_topics = by_id.get(&table.id).map(|it| it.topics_before(topic)).unwrap_or_default();
             history.adopt(topic.clone(), table.clone(), now_ms);
             let recent = self.recent.get(name).into_iter().flatten();
             history.announced.extend(recent.filter(|column| !table.has_column_named(column)).cloned());
@@ -570,7 +602,10 @@ impl Histories {
         }
         self.unscanned.retain(|_, written| written.is_newer_than_scan());
         self.has_diverged = false;
-        self.unstored.extend(updated.iter().map(|(name, _)| name.clone()));
+        for (name, _) in &updated {
+            self.unstored.insert(name.clone());
+            self.examine_at_ms.remove(name);
+        }
         self.tables.extend(updated);
         self.has_baseline = true;
     }

@@ -3,6 +3,7 @@
 use crate::{
     change::{Certainty, Change, Revision},
     history::{GAP, History, TABLE_KEY},
+    idle_tables::{Contents, RowSchemas},
     review::Review,
     source::{Phase, TableCopy},
 };
@@ -25,6 +26,8 @@ pub struct TableRecord {
     pub revision: Revision,
     /// Its history, if a migration has changed the query that rebuilds it from a change log.
     pub migrated: Option<Arc<History>>,
+    /// The schemas of its first event, if its source has found no row in it.
+    pub empty: Option<RowSchemas>,
     /// Whether a key is known to identify its rows.
     pub has_key: bool,
     /// Whether its change logs keep the rows of dropped partitions as an archive.
@@ -59,7 +62,8 @@ impl TableRecord {
         let ((server, table), history) = (Self::key(partition)?, History::deserialize(offset).ok()?);
         let migrated = (history.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
         let has_key = history.has_key();
-        let (revision, History { topic, is_gone, has_archive, changes, .. }) = (history.revision(), history);
+        let (revision, History { topic, is_gone, has_archive, changes, contents, .. }) = (history.revision(), history);
+        let empty = if let Contents::Empty(schemas) = contents { Some(schemas) } else { None };
         let copy = TableCopy::from_offset(offset.clone());
         let was_complete = copy.was_complete();
         let has_deferred_change = copy.has_deferred_change;
@@ -72,6 +76,7 @@ impl TableRecord {
             is_gone,
             revision,
             migrated,
+            empty,
             has_key,
             has_archive,
             followed_since,

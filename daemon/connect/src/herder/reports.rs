@@ -13,7 +13,7 @@ use crate::{
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TopicPartition};
 use levada_env::Clock;
-use levada_table_sync::{ReportUnfilled, Review};
+use levada_table_sync::{GoneTables, ReportUnfilled, Review, RowSchemas};
 use levada_telemetry::secrets;
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -71,6 +71,22 @@ impl TaskReports {
 
         let key = StatusKey::Topic { connector: source.to_owned(), topic: topic.to_owned() };
         self.statuses.read(|all| all.get(&key).is_some())
+    }
+
+    /// A topic of the same name on another cluster has another table.
+    fn shares_cluster(&self, source: &str, sink: &TaskId) -> bool {
+        let servers = |name: &str, key: &str| self.configs.read().config(name)?.get(key).cloned();
+        servers(source, "producer.override.bootstrap.servers") == servers(&sink.connector, "consumer.override.bootstrap.servers")
+    }
+
+    /// Unites what sources say about the topics that they write on the cluster of `sink`.
+    fn by_written_topic<T>(&self, sink: &TaskId, notes: BTreeMap<String, BTreeMap<String, T>>) -> BTreeMap<String, T> {
+        let mut united = BTreeMap::new();
+        for (source, mut topics) in notes.into_iter().filter(|(source, _)| self.shares_cluster(source, sink)) {
+            topics.retain(|topic, _| self.is_writer(&source, topic));
+            united.append(&mut topics);
+        }
+        united
     }
 
     /// Sets the version that a task's statuses carry.
@@ -142,18 +158,17 @@ impl TableNotes for TaskReports {
     }
 
     fn former_columns(&self, task: &TaskId) -> BTreeMap<String, Vec<String>> {
-        // A topic of the same name on another cluster has another table.
-        let servers = |name: &str, key: &str| self.configs.read().config(name)?.get(key).cloned();
-        let cluster = servers(&task.connector, "consumer.override.bootstrap.servers");
+        self.by_written_topic(task, self.statuses.notes.former_columns.all())
+    }
 
-        let mut columns = BTreeMap::new();
-        for (source, mut tables) in self.statuses.notes.former_columns.all() {
-            if servers(&source, "producer.override.bootstrap.servers") == cluster {
-                tables.retain(|topic, _| self.is_writer(&source, topic));
-                columns.append(&mut tables);
-            }
-        }
-        columns
+    fn empty_tables(&self, task: &TaskId) -> BTreeMap<String, RowSchemas> {
+        let notes = self.statuses.notes.empty_tables.all().into_values();
+        let readable = notes.filter(|note| self.shares_cluster(&note.source, task));
+        readable.map(|note| (note.topic, note.schemas)).collect()
+    }
+
+    fn gone_tables(&self, task: &TaskId) -> GoneTables {
+        self.by_written_topic(task, self.statuses.notes.gone_tables.all())
     }
 
     fn unfilled_found(&self, task: &TaskId, report: ReportUnfilled) {

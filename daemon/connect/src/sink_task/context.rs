@@ -19,7 +19,7 @@ use levada_connector_api::{
 use levada_converters::{Converter, HeaderConverter};
 use levada_env::{Instant, time};
 use levada_plugin_host::StageFailure;
-use levada_table_sync::ReportUnfilled;
+use levada_table_sync::{ReadGoneTables, ReportUnfilled};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -275,14 +275,16 @@ impl SinkTaskContext for Context {
     }
 
     fn extension(&self, name: &str, request: &[u8]) -> Response {
-        if name != ReportUnfilled::NAME {
-            return Ok(None);
-        }
+        let (notes, task) = (&self.shared.runtime.notes, &self.shared.id);
 
-        respond(request, |report: ReportUnfilled| {
-            self.shared.runtime.notes.unfilled_found(&self.shared.id, report);
-            Ok(())
-        })
+        match name {
+            ReadGoneTables::NAME => respond(request, |ReadGoneTables {}| Ok(notes.gone_tables(task))),
+            ReportUnfilled::NAME => respond(request, |report: ReportUnfilled| {
+                notes.unfilled_found(task, report);
+                Ok(())
+            }),
+            _ => Ok(None),
+        }
     }
 
     fn topic_id(&self, topic: &str) -> Option<String> {

@@ -9,6 +9,7 @@ use super::{
     context::{Context, Reports},
     cuts,
     dead_letters::DeadLetters,
+    empty_tables::{self, EmptyTables},
     late_start,
     merging::Collected,
     offsets::Offsets,
@@ -96,6 +97,7 @@ fn run(
         put_limit: PutLimit::new(&spec.options),
         needs: Needs::of(&mut spec, &*task),
         offsets: Offsets::new(spec.options.cut_topic.clone()),
+        empty_tables: EmptyTables::of(&spec),
         spec,
         is_movable: task.is_movable(),
         idle_puts: task.idle_put_interval().map(IdlePuts::new),
@@ -157,6 +159,8 @@ struct Runner {
     put_limit: PutLimit,
     /// `None` unless the task wants empty puts.
     idle_puts: Option<IdlePuts>,
+    /// `None` unless the task may create the tables that have no row.
+    empty_tables: Option<EmptyTables>,
     /// Memory for the next batch.
     spare: SinkBlock,
     last_conversion: Duration,
@@ -231,6 +235,7 @@ impl Runner {
             }
             self.merging = None;
             self.await_put()?;
+            self.create_empty_tables();
             // Commit between two puts, so that the commit does not have to wait for the next put.
             self.commit_if_due(settled)?;
             self.retry_stopped_tables()?;
@@ -242,6 +247,7 @@ impl Runner {
             self.release_idle_memory(settled);
             if self.is_movable
                 && self.idle_puts.is_none()
+                && self.empty_tables.is_none()
                 && self.idle_polls >= POLLS_BEFORE_SUSPENSION
                 && self.consumer.is_nonblocking()
                 && !self.context.stops.lock().has_retries()
@@ -251,6 +257,14 @@ impl Runner {
             }
         }
         self.await_put().map(|()| Reason::Stopping)
+    }
+
+    fn create_empty_tables(&mut self) {
+        if let Some(tables) = self.empty_tables.as_mut().filter(|_| !self.paused)
+            && !tables.request(&self.shared, &mut self.spec, &mut self.task)
+        {
+            self.empty_tables = None;
+        }
     }
 
     /// Whether the next poll may add its records to the waiting batch.
@@ -331,6 +345,9 @@ impl Runner {
         }
         if let Some(idle) = self.idle_puts.as_ref().filter(|_| !self.paused && self.waiting.is_empty()) {
             wait = wait.min(idle.remaining());
+        }
+        if self.empty_tables.is_some() && !self.paused {
+            wait = wait.min(empty_tables::CHECK_INTERVAL);
         }
         // Records of a partition that was resumed are waiting.
         if !self.paused && self.retry_at.is_none() && !self.waiting.is_empty() {

@@ -40,7 +40,7 @@ pub use notes::TaskNote;
 pub use notes::TaskRequest;
 pub use notes::TaskRun;
 pub(crate) use notes::{ClaimState, TopicClaim};
-pub use notes::{CutoverCheck, Remains};
+pub use notes::{CutoverCheck, EmptyTable, Remains};
 pub(crate) use offset_delta::{DeltaEncoder, EncodedOffsets, base_owner};
 pub use offset_store::OffsetStore;
 pub(crate) use offset_store::REDACTION_KEY;

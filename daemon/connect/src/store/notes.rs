@@ -15,7 +15,7 @@ use crate::{
 use levada_bus::WriteRecord;
 use levada_connector_api::{Config, Diagnostic, TaskState};
 use levada_reconciler::{LogRepairs, OutdatedCopy};
-use levada_table_sync::Renames;
+use levada_table_sync::{GoneTables, Renames, RowSchemas};
 use levada_verify::{Completeness, TableReport, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -182,6 +182,17 @@ pub struct Remains {
     /// Those of the `slots` that a removal has dropped from only some hosts, each with the reports on what it has left.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub partly_dropped: Vec<(Config, Vec<Diagnostic>)>,
+}
+
+/// States that a CDC source has found no row in the table of a topic, and has never written that topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EmptyTable {
+    /// The source's name.
+    pub source: String,
+    /// The topic, which usually does not exist.
+    pub topic: String,
+    /// Those of its first event.
+    pub schemas: RowSchemas,
 }
 
 /// States that a source with `preset=table` has sent rows of an input to a topic. It ends with that topic.
@@ -392,6 +403,10 @@ declare_notes! {
     pub former_columns: BTreeMap<String, Vec<String>> = "levada-former-columns-", Connector;
     /// The renamed columns, by the topics of a CDC source.
     pub renames: BTreeMap<String, Renames> = "levada-renames-", Connector;
+    /// The empty tables of CDC sources, under `TOPIC/SOURCE`.
+    pub empty_tables: EmptyTable = "levada-empty-table-", Subject;
+    /// The tables that a CDC source no longer captures.
+    pub gone_tables: GoneTables = "levada-gone-tables-", Connector;
     /// For an import that was created with the offsets of a deleted one, how many there were.
     pub inherited_offsets: usize = "levada-inherited-", Connector;
     /// The claims of CDC sources to their tables' topics, under `TOPIC/SOURCE`.

@@ -4,7 +4,7 @@ use super::status::TaskId;
 use crate::{row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TopicPartition};
-use levada_table_sync::{ReportUnfilled, Review};
+use levada_table_sync::{GoneTables, ReportUnfilled, Review, RowSchemas};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// What the worker knows about tables and topics, and the damage that tasks find in them. Task threads and supervisors
@@ -28,6 +28,16 @@ pub trait TableNotes: Send + Sync {
     /// The columns that the tables of CDC sources have lost, by topic.
     fn former_columns(&self, _task: &TaskId) -> BTreeMap<String, Vec<String>> {
         BTreeMap::new()
+    }
+
+    /// The schemas of the tables in which CDC sources have found no row, by topic.
+    fn empty_tables(&self, _task: &TaskId) -> BTreeMap<String, RowSchemas> {
+        BTreeMap::new()
+    }
+
+    /// The tables that CDC sources no longer capture.
+    fn gone_tables(&self, _task: &TaskId) -> GoneTables {
+        GoneTables::new()
     }
 
     /// A sink task leaves columns of a table unfilled.

@@ -1,6 +1,6 @@
 //! Starts the loops that every monitor needs.
 
-use super::{former_columns, late_rules, poll, rotation, shared_health, state::Monitor, verifications};
+use super::{former_columns, idle_tables, late_rules, poll, rotation, shared_health, state::Monitor, verifications};
 use levada_connect::herder::HerderHandle;
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ pub fn start(herder: &HerderHandle) -> Arc<Monitor> {
     herder.spawn(poll::run(Arc::clone(&monitor)));
     herder.spawn(shared_health::run(Arc::clone(&monitor)));
     herder.spawn(former_columns::run(Arc::clone(&monitor)));
+    herder.spawn(idle_tables::run(Arc::clone(&monitor)));
     herder.spawn(late_rules::run(Arc::clone(&monitor)));
     herder.spawn(rotation::run(Arc::clone(&monitor)));
     herder.spawn(verifications::serve_requests(Arc::clone(&monitor)));

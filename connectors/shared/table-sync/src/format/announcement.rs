@@ -12,13 +12,13 @@ const PREFIX: &str = "v1:";
 
 /// The header that announces a row schema. Defaults and documentation are left out.
 pub fn announcement(row: &Schema) -> Header {
-    text_header(HEADER, &format!("{PREFIX}{}", serde_json::to_string(&Stored::of(row)).unwrap_or_default()))
+    text_header(HEADER, &format!("{PREFIX}{}", serde_json::to_string(&StoredSchema::of(row)).unwrap_or_default()))
 }
 
 /// The row schema that a record announces, or `None` if the record is not an announcement.
 pub fn announced_schema(headers: &Headers) -> Option<Result<Arc<Schema>, serde_json::Error>> {
     let text = header_text(headers, HEADER)?;
-    Some(serde_json::from_str(text.strip_prefix(PREFIX).unwrap_or(text)).map(Stored::into_schema))
+    Some(serde_json::from_str(text.strip_prefix(PREFIX).unwrap_or(text)).map(StoredSchema::into_schema))
 }
 
 /// Whether a record of the log only announces a schema, and so is not a row.
@@ -43,8 +43,9 @@ enum StoredType {
     Struct,
 }
 
-#[derive(Serialize, Deserialize, PartialEq)]
-struct Stored {
+/// A schema without its defaults and documentation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredSchema {
     #[serde(rename = "type", with = "StoredType")]
     kind: SchemaType,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -56,15 +57,15 @@ struct Stored {
     #[serde(default, skip_serializing_if = "is_default")]
     parameters: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "is_default")]
-    fields: Vec<(String, Stored)>,
+    fields: Vec<(String, StoredSchema)>,
     #[serde(default, skip_serializing_if = "is_default")]
-    keys: Option<Box<Stored>>,
+    keys: Option<Box<StoredSchema>>,
     #[serde(default, skip_serializing_if = "is_default")]
-    values: Option<Box<Stored>>,
+    values: Option<Box<StoredSchema>>,
 }
 
-impl Stored {
-    fn of(schema: &Schema) -> Self {
+impl StoredSchema {
+    pub(crate) fn of(schema: &Schema) -> Self {
         let part = |part: Option<&Schema>| part.map(|part| Box::new(Self::of(part)));
         Self {
             kind: schema.kind,
@@ -78,7 +79,7 @@ impl Stored {
         }
     }
 
-    fn into_schema(self) -> Arc<Schema> {
+    pub(crate) fn into_schema(self) -> Arc<Schema> {
         Arc::new(Schema {
             kind: self.kind,
             optional: self.optional,

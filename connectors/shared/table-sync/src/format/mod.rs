@@ -17,6 +17,7 @@ pub(crate) mod layout;
 pub(crate) mod migration;
 mod reload;
 
+pub(crate) use announcement::StoredSchema;
 pub use announcement::{announced_schema, announcement, is_announcement};
 pub use constants::Constants;
 pub use declared::{DeclaredType, Family, Partition};

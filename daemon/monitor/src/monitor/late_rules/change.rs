@@ -180,6 +180,7 @@ async fn with_values(monitor: &Monitor, rules: Config) -> Config {
 async fn sent_tables(monitor: &Monitor, source: &Profile) -> Vec<SentTable> {
     let used = monitor.view().topics(&source.name);
     let chain = Chain::of(source);
+    let routed = |topic: &str| chain.route(topic).map_or_else(|| used.clone(), |topic| vec![topic]);
     let offsets = time::timeout(LOOKUP_TIMEOUT, monitor.herder.offset_store.all(&source.name)).await;
 
     let mut tables = Vec::new();
@@ -187,8 +188,15 @@ async fn sent_tables(monitor: &Monitor, source: &Profile) -> Vec<SentTable> {
         let Some((_, name)) = TableRecord::key(&partition) else { continue };
         let Ok(history) = History::deserialize(&offset) else { continue };
 
-        let topics = chain.route(&history.topic).map_or_else(|| used.clone(), |topic| vec![topic]);
-        tables.push(SentTable { name, topics, columns: sent_columns(&history), can_resend: !history.is_gone });
+        // A rule for its present name also hides what it has sent under a former one. The present topic comes last,
+        // because a router may have given it the same name.
+        for (former, highest) in &history.former_topics {
+            let columns = sent_columns(&history, *highest);
+            tables.push(SentTable { name: name.clone(), topics: routed(former), columns, can_resend: false });
+        }
+
+        let columns = sent_columns(&history, i32::MAX);
+        tables.push(SentTable { name, topics: routed(&history.topic), columns, can_resend: !history.is_gone });
     }
 
     let declared = &source.declaration;
@@ -205,12 +213,13 @@ async fn sent_tables(monitor: &Monitor, source: &Profile) -> Vec<SentTable> {
     tables
 }
 
-fn sent_columns(history: &History) -> Option<Vec<SentColumn>> {
+/// The columns up to the number `highest`, and the names that they may have had.
+fn sent_columns(history: &History, highest: i32) -> Option<Vec<SentColumn>> {
     let table = history.identity.as_ref()?;
     let has_mask = |number: i32| table.rules.as_ref().is_some_and(|rules| rules.masks.contains_key(&number));
 
     let mut columns = Vec::new();
-    for column in &table.columns {
+    for column in table.columns.iter().filter(|column| column.number <= highest) {
         let is_masked = column.mask.is_some() || has_mask(column.number);
         columns.push(SentColumn { name: column.name.clone(), is_masked });
     }

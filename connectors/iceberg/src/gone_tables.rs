@@ -1,0 +1,43 @@
+//! Reports the current tables that erasure no longer reaches, because no source table deletes their rows.
+
+use crate::{
+    kinds::OLD_TABLE_KEPT,
+    table::{Services, TableSink},
+};
+use levada_connector_api::{Diagnostic, extension::Extension};
+use levada_table_sync::{GoneTable, ReadGoneTables};
+
+/// The reports on those of `tables` whose source tables are gone. It ends the reports on those that have returned.
+pub(crate) fn check<'a>(
+    tables: impl Iterator<Item = (&'a str, &'a TableSink)>,
+    services: &Services,
+) -> Vec<Diagnostic> {
+    let context = &services.context;
+    let Ok(Some(gone)) = ReadGoneTables {}.call(|name, request| context.extension(name, request)) else {
+        return Vec::new();
+    };
+
+    let mut reports = Vec::new();
+    for (topic, table) in tables {
+        let Some((source, name)) = gone.get(topic).zip(table.history_name()) else { continue };
+        match source {
+            Some(source) if table.exists() => reports.push(report(&name, source)),
+            Some(_) => {}
+            None => _ = context.withdraw_diagnostic(&OLD_TABLE_KEPT, &name),
+        }
+    }
+    reports
+}
+
+fn report(table: &str, source: &GoneTable) -> Diagnostic {
+    let text = format!(
+        "table {table} keeps its rows despite iceberg.maintenance.erase-within-ms, because the source table {} was \
+         renamed, dropped or excluded, and no delete reaches it. Drop it with its files, and dismiss this report",
+        source.name
+    );
+    Diagnostic::degraded(text)
+        .with_kind(OLD_TABLE_KEPT)
+        .with_table(table)
+        .with_series(table)
+        .with_occurrence(source.revision.to_string())
+}

@@ -1,0 +1,46 @@
+//! Finds out which tables of a change log have no row, and the schemas that their first events would have.
+
+use super::machine::Planner;
+use crate::{
+    catalog::{self, PROBE_TIME, Publication},
+    config::SourceConfig,
+    error::Result,
+    net::Sql,
+};
+use levada_table_sync::{Contents, RowSchemas};
+use tokio::time::Instant;
+
+/// The contents of these tables, by their names. It omits those for which the time was too short. The filters of
+/// `planner` must have the tables' present names.
+pub(super) async fn examine(
+    sql: &Sql,
+    version: u32,
+    config: &SourceConfig,
+    mut planner: Planner,
+    oids: &[u32],
+) -> Result<Vec<(String, Contents)>> {
+    let mut publication = Publication::new(&config.streaming);
+    publication.inspect(sql, version).await?;
+    planner.publishes_generated = publication.shows_stored();
+    let tables = publication.restrict(sql, version, oids, catalog::table_definitions(sql, oids)).await?;
+
+    let started = Instant::now();
+    let mut found = Vec::new();
+    for info in tables.iter().take_while(|_| started.elapsed() <= PROBE_TIME) {
+        let is_published = info.published.rows.as_deref().unwrap_or("true");
+        let contents = match catalog::has_row(sql, &info.id.quoted(), is_published).await? {
+            None => Contents::Unknown,
+            Some(true) => Contents::Rows,
+            Some(false) => {
+                if info.columns.iter().any(|column| !planner.types.contains(column.type_oid)) {
+                    catalog::load_types(sql, &mut planner.types).await?;
+                }
+
+                let table = planner.table_to_read(info);
+                Contents::Empty(RowSchemas::new(&table.value_schema, table.key_schema().map(AsRef::as_ref)))
+            }
+        };
+        found.push((info.id.to_string(), contents));
+    }
+    Ok(found)
+}
