@@ -20,7 +20,7 @@ from test_changes import FILES, create, database, pg, source  # noqa: F401
 from test_changes_edges import cli
 from test_changes_iceberg import GUIDE
 from test_changes_verify import DIFFERENT, EQUAL, counts, verify
-from test_data_health import problems
+from test_data_health import health, problems
 
 CURRENT = json.loads(GUIDE.split("## Current tables")[1].split("--json '")[1].split("'")[0])["config"]
 ADDED = ["__op", "__commit_time", "__offset"]
@@ -164,7 +164,7 @@ def test_the_report_of_an_old_table_ends_when_it_returns_or_is_dropped(daemons: 
             tables.daemon.restart()
         database.sql(f"INSERT INTO copy.t VALUES ({2 + restarts})")
         tables.wait_until_complete()
-        assert tables.worker.get("/v1/connectors/lake/health").body["state"] == "HEALTHY", cli(tables.daemon, "why").stdout
+        assert health(tables.worker, "lake")["health"] == "HEALTHY", cli(tables.daemon, "why").stdout
 
 
 @pytest.mark.slow

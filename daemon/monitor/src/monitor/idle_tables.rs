@@ -22,7 +22,7 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
     let view = monitor.view();
     view.wait_ready().await;
 
-    let statuses = &view.statuses;
+    let notes = &view.notes;
     loop {
         let profiles: Vec<_> = view.names().iter().filter_map(|name| monitor.profiles.get(name)).collect();
         let has_readers = profiles.iter().any(|it| it.kind == ConnectorKind::Sink && it.has_preset(PresetKind::Changes));
@@ -39,8 +39,8 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
         }
 
         if view.workload().is_first() {
-            for name in statuses.notes.empty_tables.matching(|note| !view.contains(&note.source)).keys() {
-                statuses.share(&statuses.notes.empty_tables, name, None).await;
+            for name in notes.empty_tables.matching(|note| !view.contains(&note.source)).keys() {
+                notes.share(&notes.empty_tables, name, None).await;
             }
         }
         time::sleep(TICK).await;
@@ -74,22 +74,21 @@ fn is_of(source: &Profile, record: &TableRecord) -> bool {
 }
 
 async fn publish_empty(monitor: &Monitor, source: &str, tables: BTreeMap<String, EmptyTable>) {
-    let statuses = &monitor.view().statuses;
-    let notes = &statuses.notes.empty_tables;
+    let notes = &monitor.view().notes;
 
-    for name in notes.matching(|note| note.source == source).keys().filter(|name| !tables.contains_key(*name)) {
-        statuses.share(notes, name, None).await;
+    for name in notes.empty_tables.matching(|note| note.source == source).keys().filter(|name| !tables.contains_key(*name)) {
+        notes.share(&notes.empty_tables, name, None).await;
     }
     for (name, table) in tables {
-        statuses.share(notes, &name, Some(table)).await;
+        notes.share(&notes.empty_tables, &name, Some(table)).await;
     }
 }
 
 async fn publish_gone(monitor: &Monitor, source: &Profile) {
-    let statuses = &monitor.view().statuses;
+    let notes = &monitor.view().notes;
     let tables = &monitor.herder.offset_store.tables;
 
-    let known = statuses.notes.gone_tables.get(&source.name).unwrap_or_default();
+    let known = notes.gone_tables.get(&source.name).unwrap_or_default();
     if known.is_empty() && tables.select(&source.name, |record| record.is_gone).is_empty() {
         return;
     }
@@ -99,7 +98,7 @@ async fn publish_gone(monitor: &Monitor, source: &Profile) {
 
     // Most transforms whose route is unknown keep the topic.
     let gone = gone_tables(&known, records, |topic| chain.route(topic).unwrap_or_else(|| topic.to_owned()));
-    statuses.share(&statuses.notes.gone_tables, &source.name, (!gone.is_empty()).then_some(gone)).await;
+    notes.share(&notes.gone_tables, &source.name, (!gone.is_empty()).then_some(gone)).await;
 }
 
 /// The note that succeeds `known`. A topic that another table shares still gets deletes.
