@@ -91,19 +91,23 @@ def test_an_empty_table_has_the_columns_of_its_first_row(daemons: Any, database:
     lakes.wait_for_all()
 
     for warehouse in (lakes.warehouse, lakes.histories):
-        eventually(lambda: list(columns(warehouse, "empty").items()), list(columns(warehouse, "filled").items()), lakes.worker)  # noqa: B023
+        assert list(columns(warehouse, "empty").items()) == list(columns(warehouse, "filled").items())
         assert "secret" not in columns(warehouse, "empty")
         assert names(warehouse) == {"empty", "filled", "bag"}
         assert count(warehouse, "empty") == 0
     assert counts(verify(lakes.daemon, EQUAL)) == {"empty": 0, "filled": 1, "bag": 0}
+    for sink in ("lake", "history"):
+        views = cli(lakes.daemon, "pipelines", "sql", "shop", "--sink", sink).stdout
+        joined = duckdb_query(lakes.warehouse, "", f"{views} SELECT empty.c0 FROM filled LEFT JOIN empty USING (id)")
+        assert joined.to_pylist() == [{"c0": None}]
     assert "shop.copy.empty" not in cli(lakes.daemon, "topics", "list").stdout
 
     database.sql(f"INSERT INTO copy.empty VALUES {row}; INSERT INTO copy.bag VALUES (1)")
     lakes.wait_for_all()
     for warehouse in (lakes.warehouse, lakes.histories):
-        assert (count(warehouse, "empty"), count(warehouse, "bag")) == (1, 1)
-        assert len(warehouse.load("shop.copy.empty").schemas()) == 1
-    assert "__before" in columns(lakes.histories, "bag") or len(lakes.histories.load("shop.copy.bag").schemas()) == 1
+        for table in ("empty", "bag"):
+            assert count(warehouse, table) == 1
+            assert len(warehouse.load(f"shop.copy.{table}").schemas()) == 1
 
 
 @SLOW

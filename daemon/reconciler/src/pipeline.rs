@@ -139,6 +139,8 @@ pub struct Sink {
     pub unequal_tables: BTreeMap<String, Vec<String>>,
     /// The ids of the reports that users have dismissed. These are not raised again.
     pub dismissals: Vec<String>,
+    /// The topics of the source's empty tables that it has yet to create in its target.
+    pub uncreated_topics: BTreeSet<String>,
     /// `None` until its group has been listed.
     pub positions: Option<Positions>,
 }

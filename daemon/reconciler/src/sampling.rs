@@ -83,6 +83,7 @@ impl Freshness {
         let reread = if is_mirror { reread_tables(pipeline, sample) } else { BTreeSet::new() };
         if !is_mirror {
             add_unused_topics(&mut positions, sample, &source.topics);
+            positions.retain(|position| !sink.uncreated_topics.contains(&*position.partition.topic));
         }
 
         // A list that may be cut proves nothing about the tables that it lacks.

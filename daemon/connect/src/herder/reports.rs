@@ -17,7 +17,7 @@ use levada_table_sync::{GoneTables, ReportUnfilled, Review, RowSchemas};
 use levada_telemetry::secrets;
 use parking_lot::{Mutex, RwLock};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -165,6 +165,11 @@ impl TableNotes for TaskReports {
         let notes = self.statuses.notes.empty_tables.all().into_values();
         let readable = notes.filter(|note| self.shares_cluster(&note.source, task));
         readable.map(|note| (note.topic, note.schemas)).collect()
+    }
+
+    fn empty_tables_handled<'a>(&'a self, task: &'a TaskId, topics: Option<BTreeSet<String>>) -> BoxFuture<'a, ()> {
+        let notes = &self.statuses.notes;
+        Box::pin(notes.share(&notes.handled_tables, &task.connector, topics))
     }
 
     fn gone_tables(&self, task: &TaskId) -> GoneTables {

@@ -4,49 +4,57 @@
 //! transform may depend on values or have side effects, so a sink that has one gets no request.
 
 use super::SinkTaskSpec;
-use crate::task::{Overlapped, SharedTaskState};
-use levada_connector_api::{Preset, Schema, SchemaType, SinkRecord, SinkTask, Value, extension::Extension};
+use crate::task::SharedTaskState;
+use levada_connector_api::{Preset, Result, Schema, SchemaType, SinkRecord, SinkTask, Value, extension::Extension};
 use levada_env::Instant;
 use levada_table_sync::{CreateEmptyTables, RowSchemas};
 use levada_transforms::Transform;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::{BTreeMap, BTreeSet}, sync::Arc, time::Duration};
 
 /// The time between two checks for new tables.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a request that has created no table.
 const RETRY: Duration = Duration::from_secs(15);
+/// The topics that fit one note (invariant 9). With more, the sink's freshness waits for none of them.
+const MAX_NOTED_TOPICS: usize = 3000;
 
-/// The state of a task that may take such requests.
+/// The state of a task that takes such requests.
 pub(super) struct EmptyTables {
     /// The tables that need no further request, by topic, as their sources have described them.
     settled: BTreeMap<String, RowSchemas>,
-    /// The tables that the last request has left. `None` before the first one, which shows whether the task takes any.
-    unsettled: Option<BTreeMap<String, RowSchemas>>,
+    /// The tables that the last request has left.
+    unsettled: BTreeMap<String, RowSchemas>,
+    /// Set if that request has created no table.
+    retry_at: Option<Instant>,
     check_at: Instant,
-    retry_at: Instant,
 }
 
 impl EmptyTables {
-    pub(super) fn of(spec: &SinkTaskSpec) -> Option<Self> {
-        let has_only_preset = matches!(&spec.transforms[..], [only] if only.class().ends_with("ChangeRows"));
-        if spec.options.preset != Some(Preset::Changes) || !has_only_preset || spec.id.task != 0 {
+    /// Must precede the report that the task runs, after which the sink's freshness counts. `None` unless it takes requests.
+    pub(super) fn start(shared: &SharedTaskState, spec: &SinkTaskSpec, task: &dyn SinkTask) -> Option<Self> {
+        if spec.id.task != 0 {
             return None;
         }
 
-        let now = Instant::now();
-        Some(Self { settled: BTreeMap::new(), unsettled: None, check_at: now, retry_at: now })
+        let has_only_preset = matches!(&spec.transforms[..], [only] if only.class().ends_with("ChangeRows"));
+        let takes_requests = spec.options.preset == Some(Preset::Changes)
+            && has_only_preset
+            && matches!(send(shared, task, BTreeMap::new()), Ok(Some(_)));
+
+        publish(shared, takes_requests.then(BTreeSet::new));
+        takes_requests.then(|| Self {
+            settled: BTreeMap::new(),
+            unsettled: BTreeMap::new(),
+            retry_at: None,
+            check_at: Instant::now(),
+        })
     }
 
-    /// Makes a request if one is due. Returns false if the task takes none.
-    pub(super) fn request<R: Send + 'static>(
-        &mut self,
-        shared: &SharedTaskState,
-        spec: &mut SinkTaskSpec,
-        task: &mut Overlapped<dyn SinkTask, R>,
-    ) -> bool {
+    /// Makes a request if one is due.
+    pub(super) fn check(&mut self, shared: &SharedTaskState, spec: &mut SinkTaskSpec, task: &dyn SinkTask) {
         let now = Instant::now();
         if now < self.check_at {
-            return true;
+            return;
         }
         self.check_at = now + CHECK_INTERVAL / 2;
 
@@ -55,31 +63,48 @@ impl EmptyTables {
         wanted.retain(|topic, _| !self.settled.contains_key(topic) && spec.options.consumer.selects(topic));
 
         // A table that is no longer wanted also needs a request, which ends its report.
-        if self.unsettled.as_ref() == Some(&wanted) && (wanted.is_empty() || now < self.retry_at) {
-            return true;
+        let may_retry = !wanted.is_empty() && self.retry_at.is_none_or(|retry_at| retry_at <= now);
+        if may_retry || wanted != self.unsettled {
+            self.request(shared, spec, task, wanted);
         }
 
-        let Some(transform) = spec.transforms.first_mut() else { return false };
+        let failed = self.unsettled.keys().filter(|_| self.retry_at.is_some());
+        let handled: BTreeSet<_> = self.settled.keys().chain(failed).cloned().collect();
+        publish(shared, (handled.len() <= MAX_NOTED_TOPICS).then_some(handled));
+    }
+
+    fn request(
+        &mut self,
+        shared: &SharedTaskState,
+        spec: &mut SinkTaskSpec,
+        task: &dyn SinkTask,
+        mut wanted: BTreeMap<String, RowSchemas>,
+    ) {
+        let Some(transform) = spec.transforms.first_mut() else { return };
         let mut tables = BTreeMap::new();
         for (topic, schemas) in &wanted {
             tables.extend(transformed(&mut **transform, topic, schemas).map(|row| (topic.clone(), row)));
         }
 
-        let request = CreateEmptyTables { tables };
-        let done = match task.call("extension", |task| request.call(|name, request| task.extension(name, request))) {
-            Ok(Some(done)) => done,
-            Ok(None) => return false,
-            Err(error) => {
-                tracing::warn!(connector = %shared.id.connector, %error, "could not create empty tables; retrying");
-                Vec::new()
-            }
-        };
+        let done = send(shared, task, tables).unwrap_or_else(|error| {
+            tracing::warn!(connector = %shared.id.connector, %error, "could not create empty tables; retrying");
+            None
+        });
+        let done = done.unwrap_or_default();
 
-        self.retry_at = if done.is_empty() { Instant::now() + RETRY } else { now };
+        self.retry_at = done.is_empty().then(|| Instant::now() + RETRY);
         self.settled.extend(done.iter().filter_map(|topic| wanted.remove_entry(topic)));
-        self.unsettled = Some(wanted);
-        true
+        self.unsettled = wanted;
     }
+}
+
+fn send(shared: &SharedTaskState, task: &dyn SinkTask, tables: BTreeMap<String, RowSchemas>) -> Result<Option<Vec<String>>> {
+    let _call = shared.calling("extension");
+    CreateEmptyTables { tables }.call(|name, request| task.extension(name, request))
+}
+
+fn publish(shared: &SharedTaskState, handled: Option<BTreeSet<String>>) {
+    shared.wait_or_stop(shared.runtime.notes.empty_tables_handled(&shared.id, handled));
 }
 
 /// The schemas of a table's rows after the transform. `None` if that rejects or drops its events.

@@ -97,7 +97,7 @@ fn run(
         put_limit: PutLimit::new(&spec.options),
         needs: Needs::of(&mut spec, &*task),
         offsets: Offsets::new(spec.options.cut_topic.clone()),
-        empty_tables: EmptyTables::of(&spec),
+        empty_tables: if started.is_ok() { EmptyTables::start(shared, &spec, &*task) } else { None },
         spec,
         is_movable: task.is_movable(),
         idle_puts: task.idle_put_interval().map(IdlePuts::new),
@@ -159,7 +159,7 @@ struct Runner {
     put_limit: PutLimit,
     /// `None` unless the task wants empty puts.
     idle_puts: Option<IdlePuts>,
-    /// `None` unless the task may create the tables that have no row.
+    /// `None` unless the task creates the tables that have no row.
     empty_tables: Option<EmptyTables>,
     /// Memory for the next batch.
     spare: SinkBlock,
@@ -260,10 +260,8 @@ impl Runner {
     }
 
     fn create_empty_tables(&mut self) {
-        if let Some(tables) = self.empty_tables.as_mut().filter(|_| !self.paused)
-            && !tables.request(&self.shared, &mut self.spec, &mut self.task)
-        {
-            self.empty_tables = None;
+        if let Some(tables) = self.empty_tables.as_mut().filter(|_| !self.paused) {
+            tables.check(&self.shared, &mut self.spec, &**self.task.lock());
         }
     }
 

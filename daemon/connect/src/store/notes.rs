@@ -405,6 +405,9 @@ declare_notes! {
     pub renames: BTreeMap<String, Renames> = "levada-renames-", Connector;
     /// The empty tables of CDC sources, under `TOPIC/SOURCE`.
     pub empty_tables: EmptyTable = "levada-empty-table-", Subject;
+    /// The topics of those for which a sink is not waited for, because it has created their tables or has failed to. Only
+    /// a sink that creates empty tables has this note.
+    pub handled_tables: BTreeSet<String> = "levada-handled-tables-", Connector;
     /// The tables that a CDC source no longer captures.
     pub gone_tables: GoneTables = "levada-gone-tables-", Connector;
     /// For an import that was created with the offsets of a deleted one, how many there were.

@@ -5,7 +5,10 @@ use crate::{row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TopicPartition};
 use levada_table_sync::{GoneTables, ReportUnfilled, Review, RowSchemas};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// What the worker knows about tables and topics, and the damage that tasks find in them. Task threads and supervisors
 /// call it, so it must not block. The default methods know nothing and store nothing.
@@ -33,6 +36,11 @@ pub trait TableNotes: Send + Sync {
     /// The schemas of the tables in which CDC sources have found no row, by topic.
     fn empty_tables(&self, _task: &TaskId) -> BTreeMap<String, RowSchemas> {
         BTreeMap::new()
+    }
+
+    /// A sink has created the empty tables of these topics, or has failed to. `None` if it creates none.
+    fn empty_tables_handled<'a>(&'a self, _task: &'a TaskId, _topics: Option<BTreeSet<String>>) -> BoxFuture<'a, ()> {
+        Box::pin(std::future::ready(()))
     }
 
     /// The tables that CDC sources no longer capture.

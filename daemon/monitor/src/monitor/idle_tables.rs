@@ -47,6 +47,14 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
     }
 }
 
+/// The topics of a source's empty tables that `sink` would create, and has not come to yet.
+pub(crate) fn uncreated_topics(monitor: &Monitor, source: &Profile, sink: &str) -> BTreeSet<String> {
+    let Some(handled) = monitor.view().notes.handled_tables.get(sink) else { return BTreeSet::new() };
+
+    let topics = empty_tables(monitor, source).into_values().map(|table| table.topic);
+    topics.filter(|topic| !handled.contains(topic)).collect()
+}
+
 /// By the names of their notes.
 fn empty_tables(monitor: &Monitor, source: &Profile) -> BTreeMap<String, EmptyTable> {
     // A transform may change the topic and the schemas of a record.

@@ -12,7 +12,7 @@ mod evidence;
 mod facts;
 mod former_columns;
 mod health;
-pub(crate) mod idle_tables;
+pub(crate) pub(crate) mod idle_tables;
 mod late_rules;
 mod local_paths;
 pub(crate) mod pipeline_checks;

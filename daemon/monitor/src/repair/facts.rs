@@ -3,6 +3,7 @@
 use super::{applications, host::RepairHost};
 use crate::{
     facts::{Configuration, ConnectorFacts, RunState},
+    monitor::idle_tables,
     pipeline::Profile,
 };
 use levada_connect::{guesses, herder::HerderError, preset, sink_task::SinkTaskOptions};
@@ -61,6 +62,9 @@ impl Sinks {
         let of_source = |(sink, own): &(Sink, Option<Arc<Profile>>)| {
             let mut sink = Sink { role: role(own.as_deref(), profile.as_deref()), ..sink.clone() };
             sink.connector.reviews = host.view().notes.reviews.of(&sink.connector.name, name);
+            if let Some(source) = &profile {
+                sink.uncreated_topics = idle_tables::uncreated_topics(&host.monitor, source, &sink.connector.name);
+            }
             sink
         };
         let sinks = self.described.iter().map(of_source).collect();
@@ -167,6 +171,7 @@ async fn describe_sink(
         gaps: host.gaps(name),
         unequal_tables: host.monitor.last_verification(name).map(|last| last.unequal_tables()).unwrap_or_default(),
         dismissals: host.view().dismissals(name),
+        uncreated_topics: BTreeSet::new(),
         positions,
     };
     (sink, profile)
@@ -175,10 +180,7 @@ async fn describe_sink(
 async fn subscription(host: &RepairHost, sink: &str, config: Config) -> Subscription {
     let Some(consumer) = host.subscription(sink, config).await else { return Subscription::default() };
 
-    Subscription::new(move |topic| {
-        consumer.topics.iter().any(|own| own == topic)
-            || consumer.topics_regex.as_ref().is_some_and(|regex| regex.matches(topic).unwrap_or(false))
-    })
+    Subscription::new(move |topic| consumer.selects(topic))
 }
 
 fn connector(host: &RepairHost, name: &str, profile: Option<&Profile>, facts: ConnectorFacts) -> Connector {
