@@ -22,7 +22,8 @@ pub(crate) use files::{Horizon, probe_files};
 pub(crate) use holder::Holder;
 pub(crate) use identification::{Identification, identifications};
 pub(crate) use identities::{
-    PROBE_TIME, TableIdentity, empty_relations, filled_columns, has_row, identities, identities_of, recreated, seen_position, written_tables,
+    PROBE_TIME, TableIdentity, empty_relations, filled_columns, has_row, identities, identities_of, recreated,
+    seen_position, written_tables,
 };
 pub(crate) use names::observe_names;
 pub(crate) use publication::{Publication, PublicationState, shown};

@@ -77,7 +77,12 @@ fn partition(config: &SourceConfig, table: String) -> api::SourcePartition {
 
 impl TableChanges {
     /// Loads the stored histories.
-    pub(crate) fn load(config: &SourceConfig, raw: &Config, filters: Filters, context: &dyn SourceTaskContext) -> api::Result<Self> {
+    pub(crate) fn load(
+        config: &SourceConfig,
+        raw: &Config,
+        filters: Filters,
+        context: &dyn SourceTaskContext,
+    ) -> api::Result<Self> {
         let mut histories =
             Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?))
                 .archiving(config.preset.archives_partitions)

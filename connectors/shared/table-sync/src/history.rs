@@ -522,7 +522,8 @@ impl Histories {
     /// whether the configuration selects a table name.
     pub fn observe(&mut self, scan: &Scan, empty: &BTreeSet<u64>, is_selected: impl Fn(&str) -> bool, now_ms: i64) {
         let mixed_topics = self.mixed_topics(scan);
-        let by_id: BTreeMap<_, _> = self.tables.values().filter_map(|it| Some((it.identity.as_ref()?.id, it))).collect();
+        let by_id: BTreeMap<_, _> =
+            self.tables.values().filter_map(|it| Some((it.identity.as_ref()?.id, it))).collect();
         let mut updated = Vec::new();
         for (name, (topic, table)) in &scan.tables {
             let known = self.tables.get(name);

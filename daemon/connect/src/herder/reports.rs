@@ -76,7 +76,8 @@ impl TaskReports {
     /// A topic of the same name on another cluster has another table.
     fn shares_cluster(&self, source: &str, sink: &TaskId) -> bool {
         let servers = |name: &str, key: &str| self.configs.read().config(name)?.get(key).cloned();
-        servers(source, "producer.override.bootstrap.servers") == servers(&sink.connector, "consumer.override.bootstrap.servers")
+        servers(source, "producer.override.bootstrap.servers")
+            == servers(&sink.connector, "consumer.override.bootstrap.servers")
     }
 
     /// Unites what sources say about the topics that they write on the cluster of `sink`.

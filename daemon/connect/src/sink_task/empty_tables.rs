@@ -9,7 +9,11 @@ use levada_connector_api::{Preset, Result, Schema, SchemaType, SinkRecord, SinkT
 use levada_env::Instant;
 use levada_table_sync::{CreateEmptyTables, RowSchemas};
 use levada_transforms::Transform;
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// The time between two checks for new tables.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,7 +102,11 @@ impl EmptyTables {
     }
 }
 
-fn send(shared: &SharedTaskState, task: &dyn SinkTask, tables: BTreeMap<String, RowSchemas>) -> Result<Option<Vec<String>>> {
+fn send(
+    shared: &SharedTaskState,
+    task: &dyn SinkTask,
+    tables: BTreeMap<String, RowSchemas>,
+) -> Result<Option<Vec<String>>> {
     let _call = shared.calling("extension");
     CreateEmptyTables { tables }.call(|name, request| task.extension(name, request))
 }
