@@ -25,7 +25,8 @@ pub(super) async fn run(monitor: Arc<Monitor>) {
     let notes = &view.notes;
     loop {
         let profiles: Vec<_> = view.names().iter().filter_map(|name| monitor.profiles.get(name)).collect();
-        let has_readers = profiles.iter().any(|it| it.kind == ConnectorKind::Sink && it.has_preset(PresetKind::Changes));
+        let has_readers =
+            profiles.iter().any(|it| it.kind == ConnectorKind::Sink && it.has_preset(PresetKind::Changes));
         let has_current_tables = profiles.iter().any(|it| it.declaration.rows.keeps_current_rows);
 
         // Only a source's owner has its tables.
@@ -73,7 +74,11 @@ fn empty_tables(monitor: &Monitor, source: &Profile) -> BTreeMap<String, EmptyTa
         let name = format!("{}/{}", record.topic, source.name);
         Some((name, EmptyTable { source: source.name.clone(), topic: record.topic, schemas: record.empty? }))
     };
-    records.into_iter().filter(|record| is_of(source, record) && !written.contains(&record.topic)).filter_map(note).collect()
+    records
+        .into_iter()
+        .filter(|record| is_of(source, record) && !written.contains(&record.topic))
+        .filter_map(note)
+        .collect()
 }
 
 /// The offsets of an earlier `topic.prefix` stay.
@@ -84,7 +89,9 @@ fn is_of(source: &Profile, record: &TableRecord) -> bool {
 async fn publish_empty(monitor: &Monitor, source: &str, tables: BTreeMap<String, EmptyTable>) {
     let notes = &monitor.view().notes;
 
-    for name in notes.empty_tables.matching(|note| note.source == source).keys().filter(|name| !tables.contains_key(*name)) {
+    for name in
+        notes.empty_tables.matching(|note| note.source == source).keys().filter(|name| !tables.contains_key(*name))
+    {
         notes.share(&notes.empty_tables, name, None).await;
     }
     for (name, table) in tables {
@@ -115,7 +122,8 @@ fn gone_tables(known: &GoneTables, mut records: Vec<TableRecord>, route: impl Fn
     records.retain(|record| record.is_gone && !captured.contains(&route(&record.topic)));
     records.sort_by_key(|record| std::cmp::Reverse(record.revision));
 
-    let gone = records.into_iter().map(|it| (route(&it.topic), Some(GoneTable { name: it.table, revision: it.revision })));
+    let gone =
+        records.into_iter().map(|it| (route(&it.topic), Some(GoneTable { name: it.table, revision: it.revision })));
     let returned = known.keys().filter(|topic| captured.contains(*topic)).map(|topic| (topic.clone(), None));
     gone.chain(returned).take(MAX_GONE).collect()
 }
