@@ -115,21 +115,21 @@ def test_an_empty_table_follows_migrations_without_a_trace(daemons: Any, databas
     def retype(column: str, kind: str) -> str:
         return f"ALTER {column} TYPE {kind} USING NULL" if isinstance(database, postgres.Server) else f"MODIFY {column} {kind}"
 
-    database.sql("CREATE TABLE copy.t (id int PRIMARY KEY, a int, b int, c int, part int)")
+    database.sql("CREATE TABLE copy.t (id int PRIMARY KEY, a int, b int, part int)")
     lakes = Lakes(daemons(), source(database))
-    lakes.expect_columns("t", ["id", "a", "b", "c", "part"])
+    lakes.expect_columns("t", ["id", "a", "b", "part"])
 
-    database.sql(f"ALTER TABLE copy.t DROP a, ADD d int, {retype('b', 'date')}; CREATE TABLE copy.later (id int PRIMARY KEY)")
-    lakes.expect_columns("t", ["id", "b", "c", "part", "d"])
-    lakes.expect_columns("later", ["id"])
+    database.sql(f"ALTER TABLE copy.t DROP a, ADD d int, {retype('b', 'date')}; CREATE TABLE copy.later (id int PRIMARY KEY, c int)")
+    lakes.expect_columns("t", ["id", "b", "part", "d"])
+    lakes.expect_columns("later", ["id", "c"])
 
     lakes.daemon.restart()
-    assert lakes.worker.call("PATCH", "/connectors/shop/config", {"column.exclude.list": "copy.t.c"}).status == 200
-    lakes.expect_columns("t", ["id", "b", "part", "d"])
+    assert lakes.worker.call("PATCH", "/connectors/shop/config", {"column.exclude.list": "copy.later.c"}).status == 200
+    lakes.expect_columns("later", ["id"], lakes.warehouse)
     lakes.expect_columns("t", ["id", "b", "part", "d"], lakes.add("late"))
 
     # No scan comes between this migration and the first row.
-    database.sql(f"ALTER TABLE copy.t DROP part, {retype('d', 'text')}; INSERT INTO copy.t VALUES (1, NULL, 2, 'x')")
+    database.sql(f"ALTER TABLE copy.t DROP part, {retype('d', 'text')}; INSERT INTO copy.t VALUES (1, NULL, 'x')")
     lakes.expect("t", [(1, None, "x")])
     lakes.wait_for_all()
     lakes.expect_columns("t", ["id", "b", "d"])

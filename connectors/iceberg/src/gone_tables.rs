@@ -5,17 +5,14 @@ use crate::{
     table::{Services, TableSink},
 };
 use levada_connector_api::{Diagnostic, extension::Extension};
-use levada_table_sync::{GoneTable, ReadGoneTables};
+use levada_table_sync::{GoneTable, GoneTables, ReadGoneTables};
 
 /// The reports on those of `tables` whose source tables are gone. It ends the reports on those that have returned.
 pub(crate) fn check<'a>(
     tables: impl Iterator<Item = (&'a str, &'a TableSink)>,
     services: &Services,
 ) -> Vec<Diagnostic> {
-    let context = &services.context;
-    let Ok(Some(gone)) = ReadGoneTables {}.call(|name, request| context.extension(name, request)) else {
-        return Vec::new();
-    };
+    let gone = read(services);
 
     let mut reports = Vec::new();
     for (topic, table) in tables {
@@ -23,10 +20,20 @@ pub(crate) fn check<'a>(
         match source {
             Some(source) if table.exists() => reports.push(report(&name, source)),
             Some(_) => {}
-            None => _ = context.withdraw_diagnostic(&OLD_TABLE_KEPT, &name),
+            None => _ = services.context.withdraw_diagnostic(&OLD_TABLE_KEPT, &name),
         }
     }
     reports
+}
+
+/// Whether the source table of a topic is gone.
+pub(crate) fn contains(topic: &str, services: &Services) -> bool {
+    read(services).get(topic).is_some_and(Option::is_some)
+}
+
+fn read(services: &Services) -> GoneTables {
+    let gone = ReadGoneTables {}.call(|name, request| services.context.extension(name, request));
+    gone.ok().flatten().unwrap_or_default()
 }
 
 fn report(table: &str, source: &GoneTable) -> Diagnostic {

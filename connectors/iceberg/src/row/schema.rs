@@ -160,6 +160,11 @@ impl Builder<'_> {
                 if self.keys.is_history() {
                     field.doc = replacement::comment(member);
                 }
+
+                // The own schema of a struct value does not show that its field may be null.
+                let declared = datum.schema.and_then(|schema| schema.field(name));
+                field.required &= declared.is_none_or(|(_, declared)| !declared.schema.optional);
+
                 is_present.push(true);
                 fields.push(field);
             }

@@ -14,6 +14,7 @@ use crate::{
     current::{self, Shape},
     error::{Failure, Rejection},
     event::{Action, Event},
+    gone_tables,
     kinds::FIELD_NOT_WRITTEN,
     mirror::Tracked,
     route::table_of_topic,
@@ -112,7 +113,9 @@ impl TableSink {
         let Some(start) = partitions.iter().find_map(|(_, owned)| owned.start) else { return Ok(()) };
 
         self.load(services, assignment)?;
-        if !self.exists() {
+
+        // Users drop the old table of a rename, and nothing could fill it again.
+        if !self.exists() && !gone_tables::contains(&topic, services) {
             let text = format!("table {} does not exist, although the sink has written its topic before", self.ident);
             // A restart finds the same gap, and must not undo its dismissal.
             let report = gap(Diagnostic::degraded(text)).with_occurrence(format!("missing at {start}"));
