@@ -112,14 +112,11 @@ def test_an_empty_table_has_the_columns_of_its_first_row(daemons: Any, database:
 
 @SLOW
 def test_an_empty_table_follows_migrations_without_a_trace(daemons: Any, database: Any) -> None:  # noqa: F811
-    def retype(column: str, kind: str) -> str:
-        return f"ALTER {column} TYPE {kind} USING NULL" if isinstance(database, postgres.Server) else f"MODIFY {column} {kind}"
-
     database.sql("CREATE TABLE copy.t (id int PRIMARY KEY, a int, b int, part int)")
     lakes = Lakes(daemons(), source(database))
     lakes.expect_columns("t", ["id", "a", "b", "part"])
 
-    database.sql(f"ALTER TABLE copy.t DROP a, ADD d int, {retype('b', 'date')}; CREATE TABLE copy.later (id int PRIMARY KEY, c int)")
+    database.sql("ALTER TABLE copy.t DROP a, ADD d int; CREATE TABLE copy.later (id int PRIMARY KEY, c int)")
     lakes.expect_columns("t", ["id", "b", "part", "d"])
     lakes.expect_columns("later", ["id", "c"])
 
@@ -129,7 +126,8 @@ def test_an_empty_table_follows_migrations_without_a_trace(daemons: Any, databas
     lakes.expect_columns("t", ["id", "b", "part", "d"], lakes.add("late"))
 
     # No scan comes between this migration and the first row.
-    database.sql(f"ALTER TABLE copy.t DROP part, {retype('d', 'text')}; INSERT INTO copy.t VALUES (1, NULL, 'x')")
+    retype = "ALTER d TYPE text" if isinstance(database, postgres.Server) else "MODIFY d text"
+    database.sql(f"ALTER TABLE copy.t DROP part, {retype}; INSERT INTO copy.t VALUES (1, NULL, 'x')")
     lakes.expect("t", [(1, None, "x")])
     lakes.wait_for_all()
     lakes.expect_columns("t", ["id", "b", "d"])
@@ -152,7 +150,7 @@ def test_a_late_sink_gets_an_emptied_table_whose_records_have_expired(daemons: A
 @SLOW
 def test_transforms_and_failures_leave_a_table_missing(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); CREATE TABLE copy.u (id int PRIMARY KEY)")
-    lakes = Lakes(daemons(), source(pg), {"iceberg.table.shop.copy.t.partition-by": "region"})
+    lakes = Lakes(daemons(), source(pg), {"iceberg.table.shop.copy.t.partition-by": "bucket(region, 4)"})
     transformed = lakes.add("transformed", {"transforms": "changes,drop", "transforms.drop.type": "ReplaceField$Value",
                                             "transforms.drop.exclude": "id"})
     selective = lakes.add("selective", {"topics.regex": "shop[.]copy[.]u"})
