@@ -21,7 +21,6 @@ mod empty_tables;
 mod erasure;
 mod error;
 mod event;
-mod gone_tables;
 mod index;
 mod inventory;
 pub mod kinds;

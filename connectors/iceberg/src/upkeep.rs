@@ -5,10 +5,9 @@ use crate::{
     config::{NO_ERASURE, Settings},
     erasure::FailedErasure,
     error::Failure,
-    gone_tables,
     kinds::ERASURE_OVERDUE,
     lane::Lane,
-    table::{Maintainer, Services, TableSink, fingerprint},
+    table::{Maintainer, Services, TableSink, fingerprint, gone_tables},
 };
 use levada_connector_api::Diagnostic;
 use std::{

@@ -8,7 +8,9 @@
 mod alteration;
 mod buffer;
 mod commit;
+mod creation;
 mod current;
+pub(crate) mod gone_tables;
 mod history;
 mod maintainer;
 mod mirror;

@@ -4,29 +4,28 @@ use super::{
     Maintainer, Services,
     buffer::{Incomplete, Kind, Operation, detached},
     current::Binding,
+    gone_tables,
     history::History,
     provisional::is_provisional,
     target::{Target, loaded},
 };
 use crate::{
     assignment::{Assignment, Owned, Slot},
-    config::{Keys, Routing, Settings, TableSettings},
-    current::{self, Shape},
+    config::{Keys, Settings, TableSettings},
     error::{Failure, Rejection},
     event::{Action, Event},
-    gone_tables,
     kinds::FIELD_NOT_WRITTEN,
     mirror::Tracked,
     route::table_of_topic,
-    row::{Effect, Key, Mapper, UnknownFields, following, hazards, replacement::replaced_column, schema},
+    row::{Effect, Key, Mapper, UnknownFields, hazards, replacement::replaced_column, schema},
 };
 use levada_connector_api::{
     self as connect, ConnectorError, Diagnostic, DiagnosticKind, Remedy, block::RecordRef, cluster::with_empty_start,
 };
 use levada_iceberg::{
     Commit, Schema,
-    catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
-    check_row, default_properties,
+    catalog::{CatalogError, LoadedTable, TableIdent},
+    check_row,
 };
 use std::{
     collections::BTreeMap,
@@ -67,7 +66,7 @@ pub(crate) struct TableSink {
     /// Boxed, because it is moved out and back for each record.
     pub(super) target: Option<Box<Target>>,
     /// With `preset=changes`, the topic whose changes it has.
-    history_of: Option<Arc<str>>,
+    pub(super) history_of: Option<Arc<str>>,
     /// Only a current table uses it.
     pub(super) binding: Binding,
     /// Whether the table must be loaded before the next record.
@@ -403,80 +402,6 @@ impl TableSink {
         ))
     }
 
-    /// The new table for rows with the types of an event.
-    pub(super) fn definition(&self, event: &Event<'_>, services: &Services) -> Result<NewTable, Failure> {
-        let settings = &services.settings;
-        let mut properties = settings.create_properties.clone();
-        default_properties(&mut properties);
-
-        let (schema, spec) = if settings.keys.is_current() {
-            current::add_properties(&mut properties);
-            let schema = following::create(event.row, Shape::of(event, settings)?.old_row(settings), &settings.keys)?;
-            let spec = schema::partition_spec(&schema, &settings.keys, &self.settings)?;
-            (schema, spec)
-        } else {
-            schema::create(event, &settings.keys, &self.settings)?
-        };
-        Ok(NewTable { schema, spec, properties })
-    }
-
-    /// Like [`Self::definition`]. A record that is rejected must not define the table.
-    pub(super) fn definition_by_record(&self, event: &Event<'_>, services: &Services) -> Result<NewTable, Failure> {
-        let keys = &services.settings.keys;
-        let new = self.definition(event, services)?;
-
-        Mapper::new(new.schema.clone(), "", &self.settings.id_columns, keys).map(event, keys)?;
-        Ok(new)
-    }
-
-    fn create(&mut self, event: &Event<'_>, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
-        let loaded = self.create_in_catalog(&self.definition_by_record(event, services)?, services)?;
-        let is_empty = loaded.metadata.snapshots.is_empty();
-        self.adopt(loaded, None, services, assignment)?;
-        if is_empty && self.history_of.is_none() {
-            self.note_late_creation(services, assignment);
-        }
-        Ok(())
-    }
-
-    /// Creates the table, or loads it if another task was first.
-    pub(super) fn create_in_catalog(&self, new: &NewTable, services: &Services) -> Result<LoadedTable, Failure> {
-        // A principal may have permission to create tables but not namespaces, so this error counts only if creating
-        // the table fails too.
-        let namespace = services.catalog.create_namespace(&self.ident.namespace);
-        match (services.catalog.create_table(&self.ident, new), namespace) {
-            (Ok(loaded), _) => Ok(loaded),
-            (Err(CatalogError::Conflict(_)), _) => Ok(services.catalog.load_table(&self.ident)?),
-            // The protocol has no error type for a namespace with too many levels.
-            (Err(_), Err(CatalogError::Rejected(reason) | CatalogError::NotFound(reason)))
-                if self.ident.namespace.len() > 1 =>
-            {
-                Err(CatalogError::Rejected(format!(
-                    "{reason}. If the catalog accepts only one level of namespace, as Unity Catalog does, give the table \
-                     a name with one dot: use iceberg.tables.name-template, and a RegexRouter transform for its ${{topic}}"
-                ))
-                .into())
-            }
-            (Err(_), Err(error)) | (Err(error), Ok(())) => Err(error.into()),
-        }
-    }
-
-    fn note_late_creation(&mut self, services: &Services, assignment: &Assignment) {
-        let has_skipped = assignment.iter().any(|(_, owned)| owned.start > Some(0));
-        // With routing, only the consumer group's offset metadata shows that earlier records went to a table of this
-        // name.
-        let has_existed = self.target.as_ref().is_some_and(|target| {
-            assignment.iter().any(|(_, owned)| owned.table_offsets.contains_key(&target.fingerprint))
-        });
-        if has_existed || (has_skipped && matches!(services.settings.routing, Routing::All(_))) {
-            let text = format!(
-                "table {} was created after the connector had begun to read, so it lacks earlier records",
-                self.ident
-            );
-            self.findings.insert("created", gap(Diagnostic::degraded(text).with_remedy(rewind(services))));
-        }
-    }
-
     fn buffer(
         &mut self,
         target: &mut Target,
@@ -795,10 +720,10 @@ fn has_other_sources(target: &Target, slot: Slot, assignment: &Assignment) -> bo
 }
 
 /// Marks a report as a new gap, which the worker remembers (invariant 17).
-fn gap(report: Diagnostic) -> Diagnostic {
+pub(super) fn gap(report: Diagnostic) -> Diagnostic {
     report.with_kind(DiagnosticKind::GAP).with_occurrence(super::now_ms().to_string())
 }
 
-fn rewind(services: &Services) -> Remedy {
+pub(super) fn rewind(services: &Services) -> Remedy {
     Remedy::levada("to write all records again, run", "offsets reset", &[services.context.connector()], &["--stop"])
 }

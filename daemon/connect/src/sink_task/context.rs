@@ -275,7 +275,8 @@ impl SinkTaskContext for Context {
     }
 
     fn extension(&self, name: &str, request: &[u8]) -> Response {
-        let (notes, task) = (&self.shared.runtime.notes, &self.shared.id);
+        let notes = &self.shared.runtime.notes;
+        let task = &self.shared.id;
 
         match name {
             ReadGoneTables::NAME => respond(request, |ReadGoneTables {}| Ok(notes.gone_tables(task))),

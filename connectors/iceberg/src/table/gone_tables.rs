@@ -1,9 +1,7 @@
 //! Reports the current tables that erasure no longer reaches, because no source table deletes their rows.
 
-use crate::{
-    kinds::OLD_TABLE_KEPT,
-    table::{Services, TableSink},
-};
+use super::{Services, TableSink};
+use crate::kinds::OLD_TABLE_KEPT;
 use levada_connector_api::{Diagnostic, extension::Extension};
 use levada_table_sync::{GoneTable, GoneTables, ReadGoneTables};
 
@@ -27,7 +25,7 @@ pub(crate) fn check<'a>(
 }
 
 /// Whether the source table of a topic is gone.
-pub(crate) fn contains(topic: &str, services: &Services) -> bool {
+pub(super) fn contains(topic: &str, services: &Services) -> bool {
     read(services).get(topic).is_some_and(Option::is_some)
 }
 
