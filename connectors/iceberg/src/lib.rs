@@ -18,6 +18,7 @@ mod connector;
 mod current;
 mod datum;
 mod doctor;
+mod empty_tables;
 mod erasure;
 mod error;
 mod event;

@@ -4,27 +4,28 @@ use super::{
     Maintainer, Services,
     buffer::{Incomplete, Kind, Operation, detached},
     current::Binding,
+    gone_tables,
     history::History,
+    provisional::is_provisional,
     target::{Target, loaded},
 };
 use crate::{
     assignment::{Assignment, Owned, Slot},
-    config::{Keys, Routing, Settings, TableSettings},
-    current::{self, Shape},
+    config::{Keys, Settings, TableSettings},
     error::{Failure, Rejection},
     event::{Action, Event},
     kinds::FIELD_NOT_WRITTEN,
     mirror::Tracked,
     route::table_of_topic,
-    row::{Effect, Key, Mapper, UnknownFields, following, hazards, replacement::replaced_column, schema},
+    row::{Effect, Key, Mapper, UnknownFields, hazards, replacement::replaced_column, schema},
 };
 use levada_connector_api::{
     self as connect, ConnectorError, Diagnostic, DiagnosticKind, Remedy, block::RecordRef, cluster::with_empty_start,
 };
 use levada_iceberg::{
     Commit, Schema,
-    catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
-    check_row, default_properties,
+    catalog::{CatalogError, LoadedTable, TableIdent},
+    check_row,
 };
 use std::{
     collections::BTreeMap,
@@ -65,12 +66,14 @@ pub(crate) struct TableSink {
     /// Boxed, because it is moved out and back for each record.
     pub(super) target: Option<Box<Target>>,
     /// With `preset=changes`, the topic whose changes it has.
-    history_of: Option<Arc<str>>,
+    pub(super) history_of: Option<Arc<str>>,
     /// Only a current table uses it.
     pub(super) binding: Binding,
     /// Whether the table must be loaded before the next record.
     is_stale: bool,
     missing_since: Option<Instant>,
+    /// Whether the next record defines the columns of the existing table.
+    pub(super) is_provisional: bool,
     /// Whether this task has routed a Debezium event here.
     has_changes: bool,
     checked_schemas: Vec<Arc<connect::Schema>>,
@@ -109,7 +112,9 @@ impl TableSink {
         let Some(start) = partitions.iter().find_map(|(_, owned)| owned.start) else { return Ok(()) };
 
         self.load(services, assignment)?;
-        if !self.exists() {
+
+        // Users drop the old table of a rename, and nothing could fill it again.
+        if !self.exists() && !gone_tables::contains(&topic, services) {
             let text = format!("table {} does not exist, although the sink has written its topic before", self.ident);
             // A restart finds the same gap, and must not undo its dismissal.
             let report = gap(Diagnostic::degraded(text)).with_occurrence(format!("missing at {start}"));
@@ -138,6 +143,7 @@ impl TableSink {
             binding: Binding::default(),
             is_stale: true,
             missing_since: None,
+            is_provisional: false,
             has_changes: false,
             checked_schemas: Vec::new(),
             mismatches: Mismatches { signatures: Vec::new(), since: Instant::now() },
@@ -285,6 +291,7 @@ impl TableSink {
             .history_of
             .clone()
             .map(|topic| History::new(topic, &loaded.metadata, &target.branch, &services.settings));
+        self.is_provisional = self.history_of.is_some() && is_provisional(&loaded.metadata);
         self.is_stale = true;
         self.target.insert(Box::new(target)).refresh(loaded, services, assignment)?;
         self.is_stale = false;
@@ -331,6 +338,9 @@ impl TableSink {
         let keys = &services.settings.keys;
         if self.is_closed(services) {
             self.open(event, services, assignment)?;
+        }
+        if self.is_provisional && event.has_row() {
+            self.finalize(event, services, assignment)?;
         }
         if self.has_record(event.record, slot, assignment)? {
             return Ok(());
@@ -408,69 +418,6 @@ impl TableSink {
             "the value is null, so there is no row to append; set iceberg.tables.upsert-mode-enabled=true to delete by \
              the record key, or drop such records with the Filter transform and the RecordIsTombstone predicate",
         ))
-    }
-
-    fn create(&mut self, event: &Event<'_>, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
-        let settings = &services.settings;
-        let mut properties = settings.create_properties.clone();
-        default_properties(&mut properties);
-
-        let (schema, spec) = if settings.keys.is_current() {
-            current::mark(&mut properties);
-            let schema = following::create(event.row, Shape::of(event, settings)?.old_row(settings), &settings.keys)?;
-            let spec = schema::partition_spec(&schema, &settings.keys, &self.settings)?;
-            (schema, spec)
-        } else {
-            schema::create(event, &settings.keys, &self.settings)?
-        };
-
-        // A record that is rejected must not define the table.
-        Mapper::new(schema.clone(), "", &self.settings.id_columns, &settings.keys).map(event, &settings.keys)?;
-        let loaded = self.create_in_catalog(&NewTable { schema, spec, properties }, services)?;
-        let is_empty = loaded.metadata.snapshots.is_empty();
-        self.adopt(loaded, None, services, assignment)?;
-        if is_empty && self.history_of.is_none() {
-            self.note_late_creation(services, assignment);
-        }
-        Ok(())
-    }
-
-    /// Creates the table, or loads it if another task was first.
-    pub(super) fn create_in_catalog(&self, new: &NewTable, services: &Services) -> Result<LoadedTable, Failure> {
-        // A principal may have permission to create tables but not namespaces, so this error counts only if creating
-        // the table fails too.
-        let namespace = services.catalog.create_namespace(&self.ident.namespace);
-        match (services.catalog.create_table(&self.ident, new), namespace) {
-            (Ok(loaded), _) => Ok(loaded),
-            (Err(CatalogError::Conflict(_)), _) => Ok(services.catalog.load_table(&self.ident)?),
-            // The protocol has no error type for a namespace with too many levels.
-            (Err(_), Err(CatalogError::Rejected(reason) | CatalogError::NotFound(reason)))
-                if self.ident.namespace.len() > 1 =>
-            {
-                Err(CatalogError::Rejected(format!(
-                    "{reason}. If the catalog accepts only one level of namespace, as Unity Catalog does, give the table \
-                     a name with one dot: use iceberg.tables.name-template, and a RegexRouter transform for its ${{topic}}"
-                ))
-                .into())
-            }
-            (Err(_), Err(error)) | (Err(error), Ok(())) => Err(error.into()),
-        }
-    }
-
-    fn note_late_creation(&mut self, services: &Services, assignment: &Assignment) {
-        let has_skipped = assignment.iter().any(|(_, owned)| owned.start > Some(0));
-        // With routing, only the consumer group's offset metadata shows that earlier records went to a table of this
-        // name.
-        let has_existed = self.target.as_ref().is_some_and(|target| {
-            assignment.iter().any(|(_, owned)| owned.table_offsets.contains_key(&target.fingerprint))
-        });
-        if has_existed || (has_skipped && matches!(services.settings.routing, Routing::All(_))) {
-            let text = format!(
-                "table {} was created after the connector had begun to read, so it lacks earlier records",
-                self.ident
-            );
-            self.findings.insert("created", gap(Diagnostic::degraded(text).with_remedy(rewind(services))));
-        }
     }
 
     fn buffer(
@@ -793,10 +740,10 @@ fn has_other_sources(target: &Target, slot: Slot, assignment: &Assignment) -> bo
 }
 
 /// Marks a report as a new gap, which the worker remembers (invariant 17).
-fn gap(report: Diagnostic) -> Diagnostic {
+pub(super) fn gap(report: Diagnostic) -> Diagnostic {
     report.with_kind(DiagnosticKind::GAP).with_occurrence(super::now_ms().to_string())
 }
 
-fn rewind(services: &Services) -> Remedy {
+pub(super) fn rewind(services: &Services) -> Remedy {
     Remedy::levada("to write all records again, run", "offsets reset", &[services.context.connector()], &["--stop"])
 }

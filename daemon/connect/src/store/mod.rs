@@ -37,7 +37,7 @@ pub(crate) use config_store::ConfigStore;
 pub(crate) use membership::OwnerCheck;
 pub use note_store::NoteStore;
 pub(crate) use notes::{Claim, ClaimState, TopicClaim};
-pub use notes::{CutoverCheck, Flaw, LastVerification, Remains, TaskNote, TaskRequest, TaskRun};
+pub use notes::{CutoverCheck, EmptyTable, Flaw, LastVerification, Remains, TaskNote, TaskRequest, TaskRun};
 pub(crate) use offset_delta::{DeltaEncoder, EncodedOffsets, base_owner};
 pub use offset_store::OffsetStore;
 pub(crate) use offset_store::REDACTION_KEY;
