@@ -252,10 +252,10 @@ def test_requests_grow_with_the_changes(daemons: Any, shop: postgres.Server, rec
     eventually(lambda: count("PUT", "/other/metadata/v2.") > 0, True, worker)
     assert count("GET", ".levada-target", TABLE) == reads_before, "the first table was opened again"
 
-    # A catalog reads the hint whenever it does not recognize the table's version as its own.
-    until_commit = itertools.takewhile(lambda request: "/other/metadata/v2." not in request, requests)
-    hint_requests = [request.split()[0] for request in until_commit if "/other/metadata/version-hint.text" in request]
-    assert hint_requests == ["PUT"]
+    # A catalog lists the versions after it has created a table, and whenever it does not recognize the last as its own.
+    since_creation = itertools.dropwhile(lambda request: "/other/metadata/v1." not in request, requests)
+    until_commit = itertools.takewhile(lambda request: not re.match("PUT .*/other/metadata/v2", request), since_creation)
+    assert sum(bool(re.search("prefix=.*other(/|%2F)metadata", request)) for request in until_commit) == 1
 
 
 @pytest.mark.slow

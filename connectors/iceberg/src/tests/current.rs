@@ -211,14 +211,56 @@ fn what_readers_or_the_sink_do_not_support_is_reported() {
     }
 }
 
+const EXPIRE_AT_ONCE: (&str, &str) = ("iceberg.tables.auto-create-props.history.expire.max-snapshot-age-ms", "0");
+
+#[test]
+fn a_table_follows_its_source_after_the_snapshot_of_its_last_commit_has_expired() {
+    let warehouse = Warehouse::new();
+    let records = changes(&["r id id=1,v=a", "r id id=2,v=a", "u id id=1,v=b", "c id id=3,v=c,w=d"]);
+    write(&warehouse, &[EXPIRE_AT_ONCE], &records[..2]);
+
+    // A task's first commit is followed by a step of maintenance.
+    let mut run = write(&warehouse, &[], &records[..3]);
+    assert_eq!(warehouse.snapshots(TABLE).len(), 1);
+
+    run.put(&records[3..]).unwrap();
+    run.commit(&mut GroupOffsets::new()).unwrap();
+
+    assert!(run.context.problems().is_empty(), "{:?}", run.context.problems());
+    assert_eq!(warehouse.rows(TABLE).len(), 3);
+}
+
+#[test]
+fn a_later_step_does_not_read_the_files_of_the_last_commit() {
+    let warehouse = Warehouse::new();
+    let records = changes(&["r id id=1,v=a", "r id id=2,v=a", "u id id=1,v=b"]);
+    write(&warehouse, &[], &records[..2]);
+
+    // The loss of another partition commits the table, and postpones its step.
+    let other = [TopicPartition { topic: "other".into(), partition: 0 }];
+    let mut run = warehouse.start(&KEYS, &GroupOffsets::new());
+    run.open(&other, &other, &GroupOffsets::new()).unwrap();
+    run.put(&records).unwrap();
+    run.put(&[SinkRecord { key: records[0].key.clone(), ..record("other", 0, 0, records[0].value.clone()) }]).unwrap();
+    run.task.close(&other, false).unwrap();
+
+    let committed = warehouse.table(TABLE).unwrap();
+    let files = committed.live_files("main").unwrap().data;
+    warehouse.compact(TABLE);
+    committed.delete_files(&files.iter().map(|live| (*live.file).clone()).collect::<Vec<_>>());
+
+    run.commit(&mut GroupOffsets::new()).unwrap();
+    assert!(run.context.problems().is_empty(), "{:?}", run.context.problems());
+    assert_eq!(warehouse.rows(TABLE), ["1|b|u|2", "2|a|r|1"]);
+}
+
 #[test]
 fn s3_tables_expires_its_own_snapshots() {
-    let at_once = [("iceberg.tables.auto-create-props.history.expire.max-snapshot-age-ms", "0")];
     let records = changes(&["r id id=1", "u id id=1"]);
 
     let has_first_snapshot = [&[][..], &S3_TABLES[..]].map(|catalog| {
         let warehouse = Warehouse::new();
-        let keys = [catalog, &at_once[..]].concat();
+        let keys = [catalog, &[EXPIRE_AT_ONCE]].concat();
         write(&warehouse, &keys, &records[..1]);
         let first = warehouse.snapshots(TABLE)[0];
 

@@ -1,13 +1,14 @@
 //! A table's numbered metadata files, `metadata/vN.metadata.json`, and `version-hint.text`.
 //!
-//! The highest number is the current version, and creating the next file is the commit. The hint is only written, for other
-//! readers. There is no lock, so a frozen writer blocks nobody.
+//! The highest number is the current version, and creating the next file is the commit. The hint is for other readers, and
+//! never chooses a version here. There is no lock, so a frozen writer blocks nobody.
 //!
 //! Old versions are deleted, so a stalled writer may succeed in creating a file whose number was used before. Versions
 //! are deleted in ascending order. So if the writer's base version still exists after the write, the number that it
 //! used was new.
 //!
-//! A store bills a listing like a write. So a writer that knows the last version asks only for that file and the next.
+//! A store bills a listing like a write. So a writer that knows the last version asks only for that file, the next one
+//! and the hint.
 
 use crate::{
     catalog_error::CatalogError,
@@ -108,7 +109,8 @@ impl<'a> Versions<'a> {
 
     /// Whether `known` is certainly the newest version. If not, only a listing can tell.
     pub(super) fn is_newest(&self, known: &Version) -> Result<bool, StorageError> {
-        match self.ends_at(known.number, known) {
+        // Java continues after a failed deletion, so `known` may have outlasted its successor. Only the hint shows that.
+        match self.ends_at(known.number, known).and_then(|ends| Ok(ends && self.hint()? == Some(known.number))) {
             // A policy may deny the request for a missing file, and still allow the listing.
             Err(error) if !error.is_transient() => Ok(false),
             outcome => outcome,
@@ -207,15 +209,18 @@ impl<'a> Versions<'a> {
         Ok(listed)
     }
 
+    fn hint(&self) -> Result<Option<u64>, StorageError> {
+        let hint = self.read(&self.at(HINT))?.unwrap_or_default();
+        Ok(str::from_utf8(&hint).ok().and_then(|text| text.trim().parse().ok()))
+    }
+
     fn write_hint(&self, number: u64) -> Result<(), StorageError> {
         self.storage.replace(&self.at(HINT), number.to_string().into())
     }
 
     /// Completes the commit of a writer that was killed before it had synced the directory and written the hint.
     pub(super) fn repair_hint(&self, number: u64) -> Result<(), StorageError> {
-        let hint = self.read(&self.at(HINT))?.unwrap_or_default();
-        let hinted = str::from_utf8(&hint).ok().and_then(|text| text.trim().parse::<u64>().ok());
-        if hinted == Some(number) { Ok(()) } else { self.publish(number).map(drop) }
+        if self.hint()? == Some(number) { Ok(()) } else { self.publish(number).map(drop) }
     }
 
     /// Deletes old versions, and returns the others: the newest one, and at least `earlier` before it.
@@ -250,9 +255,10 @@ mod tests {
     #[test]
     fn any_change_of_a_known_version_is_noticed_without_a_listing() {
         let changes = [("v3.metadata.json", Some("next")), ("v3.gz.metadata.json", Some("next"))];
+        let hints = [Some("1"), Some("200"), None].map(|content| (HINT, content));
         let replacements = [Some("another table"), Some("short"), None].map(|content| ("v2.metadata.json", content));
 
-        for (name, content) in changes.into_iter().chain(replacements) {
+        for (name, content) in changes.into_iter().chain(hints).chain(replacements) {
             let (home, storage) = (tempfile::tempdir().unwrap(), LocalStorage::new(LocalAccess::UNRESTRICTED));
             let versions = Versions::new(&storage, home.path().to_str().unwrap());
             let first = just_seen(versions.append(None, "first".into(), false).unwrap().unwrap().version);
