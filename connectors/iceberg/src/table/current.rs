@@ -152,7 +152,9 @@ impl TableSink {
         assignment: &Assignment,
     ) -> Result<(), Failure> {
         let shape = Shape::of(event, &services.settings)?;
-        if target.table.is_none() {
+
+        // An idle table's last load may be so old that maintenance has expired its snapshot.
+        if target.table.is_none() || is_empty(target).is_err() {
             target.reload(services, assignment)?;
         }
         self.follow(target, event, Some(&shape), services, assignment)?;

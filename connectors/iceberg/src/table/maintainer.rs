@@ -306,7 +306,8 @@ impl Shared {
     fn maintain(&self, mut job: Job) -> Result<(), Error> {
         let (catalog, settings) = (&*self.services.catalog, &self.services.settings);
         let mut table = match job.table.take() {
-            Some(table) if !job.is_stale && !job.erases => table,
+            // A preset's steps and erasures may follow other steps, which have deleted the last commit's files.
+            Some(table) if !job.is_stale && !self.has_timers() => table,
             known => {
                 let loaded = catalog.load_table(&job.ident)?;
                 // If the table was replaced, the next commit reports that.
