@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Stands for the schema or the partition spec that the same commit added.
 const LAST_ADDED: i32 = -1;
-/// A reader that has learned a version's name opens its file within this time.
-const RECENT_MS: i64 = 600_000;
+/// A version's file stays as long as a replaced snapshot, because Java's Hadoop catalog fails a running job whose
+/// version is deleted.
+const RECENT_MS: i64 = 31 * 60_000;
 
 /// What must hold for a commit to be applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -1,7 +1,7 @@
 //! Decides how many snapshots a table keeps and when its files are rewritten, unless a user has chosen that. Pure.
 //!
 //! A property that has the value which the sink stores, or has stored in an earlier release, is not a user's choice
-//! unless the configuration has it too.
+//! unless the configuration has that property too.
 
 use crate::config::Settings;
 use levada_iceberg::{DEFAULT_MAX_SNAPSHOTS, DELETED_PERCENT, DeletedShare, MAX_SNAPSHOTS};
@@ -31,9 +31,9 @@ pub(super) struct Policy {
 impl Policy {
     pub(super) fn of(properties: &BTreeMap<String, String>, settings: &Settings) -> Self {
         let is_chosen = |key: &str, default: &str| {
-            let is_configured = settings.create_properties.get(key).is_some_and(|value| value.trim() == default);
-            let is_changed = properties.get(key).is_some_and(|value| value != default);
-            is_configured || is_changed || settings.write_properties.contains_key(key)
+            let is_configured =
+                settings.create_properties.contains_key(key) || settings.write_properties.contains_key(key);
+            is_configured || properties.get(key).is_some_and(|value| value != default)
         };
 
         let keys = &settings.keys;
@@ -72,6 +72,7 @@ mod tests {
             (["100", "2"], (UPSERT, "false"), (Some(HISTORY_SNAPSHOTS), false)),
             (["100", "2"], ("iceberg.control.commit.interval-ms", "59000"), (None, true)),
             (["100", "2"], ("iceberg.tables.auto-create-props.levada.history.max-snapshots", "100"), (None, true)),
+            (["100", "2"], ("iceberg.tables.auto-create-props.levada.history.max-snapshots", "500"), (None, true)),
             (["100", "2"], ("iceberg.tables.auto-create-props.levada.rewrite.deleted-percent", "2"), (Some(1), false)),
             (["100", "2"], ("iceberg.tables.write-props.levada.rewrite.deleted-percent", "9"), (Some(1), false)),
         ] {

@@ -24,8 +24,8 @@ fn unknown_attributes_survive_a_commit() {
 fn a_table_that_limits_its_snapshots_logs_only_its_recent_versions() {
     let limited = (MAX_SNAPSHOTS, "100");
     for (properties, interval_ms, expected) in [
-        (&[limited][..], 120_000, 10),
-        (&[limited][..], 20_000, 29),
+        (&[limited][..], 240_000, 10),
+        (&[limited][..], 60_000, 30),
         (&[limited, ("write.metadata.previous-versions-max", "35")][..], 120_000, 35),
         (&[][..], 120_000, 40),
     ] {

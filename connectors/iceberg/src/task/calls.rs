@@ -1,0 +1,169 @@
+//! Starts a task, and passes the runtime's calls to it.
+
+use super::Running;
+use crate::{
+    assignment::Assignment,
+    config::Settings,
+    empty_tables::EmptyTables,
+    index::Pages,
+    lane::Lane,
+    route::Router,
+    schedule::Schedule,
+    table::{Maintainer, Services, TableSink},
+    upkeep::Upkeep,
+    watch::Watch,
+};
+use levada_connector_api::{
+    Activity, Committed, Config, ConnectorError, ErrorKind, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
+    TaskState, TopicPartition,
+    block::{RecordRef, SinkBlock},
+    extension::Response,
+};
+use levada_connector_support::problems::Problems;
+use levada_iceberg::catalog::Catalog;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// A task that may not be started yet.
+#[derive(Default)]
+pub(crate) struct IcebergTask {
+    /// Replaces the configured catalog, so that tests can inject faults.
+    catalog: Option<Arc<dyn Catalog>>,
+    running: Option<Running>,
+}
+
+impl IcebergTask {
+    #[cfg(test)]
+    pub(crate) fn with_catalog(catalog: Arc<dyn Catalog>) -> Self {
+        Self { catalog: Some(catalog), running: None }
+    }
+
+    fn running(&mut self) -> Result<&mut Running> {
+        self.running.as_mut().ok_or_else(|| ConnectorError::fatal("the task is not started"))
+    }
+
+    fn is_history(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.services.settings.keys.is_history())
+    }
+
+    fn put_all(&mut self, records: &[RecordRef<'_>]) -> Result<()> {
+        let running = self.running()?;
+        let result = running.put(records);
+        // The runtime commits offsets once more before it fails the task, so make the table commit due now.
+        if result.as_ref().is_err_and(|error| error.kind == ErrorKind::Data) {
+            running.schedule.hurry();
+        }
+        result
+    }
+}
+
+impl SinkTask for IcebergTask {
+    fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()> {
+        let settings = Settings::read(&config)?;
+        context.set_state(TaskState::new(Activity::Streaming));
+
+        let reporter = Arc::clone(&context);
+        let problems = Arc::new(Problems::new(move |problems| reporter.set_diagnostics(problems)));
+        let catalog = match self.catalog.take() {
+            Some(catalog) => catalog,
+            None => settings
+                .catalog
+                .open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
+        };
+        let pages = Arc::new(Pages::new(settings.spill_directory()));
+        let (names, directory, spare_indexes, large_reads, status, last_step) = Default::default();
+        let services = Arc::new(Services {
+            settings,
+            catalog,
+            context,
+            pages,
+            names,
+            directory,
+            spare_indexes,
+            large_reads,
+            status,
+            last_step,
+        });
+        let mut tables = BTreeMap::new();
+        for name in services.settings.keys.tables.iter().filter(|_| !services.settings.keys.is_mirror()) {
+            let table = TableSink::new(name, &services).map_err(|reason| ConnectorError::config(reason.to_string()))?;
+            tables.insert(Arc::from(name.as_str()), Lane::new(table));
+        }
+        self.running = Some(Running {
+            maintainer: Maintainer::new(Arc::clone(&services)),
+            services,
+            problems,
+            assignment: Assignment::default(),
+            router: Router::default(),
+            tables,
+            schedule: Schedule::default(),
+            upkeep: Upkeep::default(),
+            empty_tables: EmptyTables::default(),
+            rewind: None,
+            offered: Vec::new(),
+            snapshots: 0,
+        });
+        Ok(())
+    }
+
+    fn open(&mut self, added: &[Committed], _owned: &[TopicPartition]) -> Result<()> {
+        self.running()?.open(added)
+    }
+
+    fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        self.put_all(&records.iter().map(RecordRef::from).collect::<Vec<_>>())
+    }
+
+    fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
+        self.put_all(&block.to_refs())
+    }
+
+    /// No tree is built for the changes of a history. The other modes keep keys and whole records, and so take trees.
+    fn reads_blocks(&self) -> bool {
+        self.is_history()
+    }
+
+    /// A change row has the values of its key.
+    fn projection(&self) -> Projection {
+        if self.is_history() { Projection::ALL.without_key_fields() } else { Projection::ALL }
+    }
+
+    fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
+        self.running()?.pre_commit(consumed)
+    }
+
+    fn committed(&mut self) -> Result<()> {
+        self.running()?.committed()
+    }
+
+    fn close(&mut self, partitions: &[TopicPartition], lost: bool) -> Result<()> {
+        self.running()?.close(partitions, lost)
+    }
+
+    /// `pre_commit` is cheap unless a table commit is due.
+    fn commit_interval(&self) -> Option<Duration> {
+        let interval = self.running.as_ref()?.services.settings.keys.commit_interval;
+        Some((interval / 4).clamp(Duration::from_millis(50), Duration::from_secs(1)))
+    }
+
+    /// A preset also has work without records: it reports the problems of idle tables, and retries a mirror's renames.
+    fn idle_put_interval(&self) -> Option<Duration> {
+        self.running.as_ref()?.services.settings.keys.has_preset().then_some(Duration::from_secs(5))
+    }
+
+    fn is_movable(&self) -> bool {
+        true
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        let Some(running) = &self.running else { return Ok(None) };
+        running.empty_tables.serve(name, request, &running.services, &running.problems)
+    }
+
+    fn stop(&mut self) {
+        self.running = None;
+    }
+
+    fn version(&self) -> String {
+        crate::VERSION.to_owned()
+    }
+}
