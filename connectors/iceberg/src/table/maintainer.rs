@@ -37,10 +37,8 @@ struct Job {
     uuid: String,
     /// The topic of a history.
     topic: Option<Arc<str>>,
-    /// The table as of its last commit, unless the task keeps no metadata.
+    /// The table with its cached manifests, unless the task keeps no metadata. An earlier step may have outdated it.
     table: Option<Table>,
-    /// Whether the job has waited, so that `table` may be out of date.
-    is_stale: bool,
     turn: Arc<Mutex<()>>,
     /// Whether deleted rows are erased after the step.
     erases: bool,
@@ -142,14 +140,13 @@ impl Maintainer {
         }
 
         let mut state = self.shared.state.lock();
-        let is_stale = state.threads == MAX_THREADS || state.running.contains(&target.ident);
+        let needs_thread = state.threads < MAX_THREADS && !state.running.contains(&target.ident);
         let job = Job {
             ident: target.ident.clone(),
             branch: target.branch.clone(),
             uuid: target.uuid.clone(),
             topic: target.history.as_ref().map(|history| Arc::clone(&history.topic)),
             table: target.table.clone(),
-            is_stale,
             turn: target.turns.lock(),
             erases,
         };
@@ -158,7 +155,7 @@ impl Maintainer {
         }
         state.push(job);
 
-        if !is_stale {
+        if needs_thread {
             let shared = Arc::clone(&self.shared);
             self.threads.retain(|thread| !thread.is_finished());
             // If no thread can be started, the next request tries again.
@@ -305,20 +302,16 @@ impl Shared {
 
     fn maintain(&self, mut job: Job) -> Result<(), Error> {
         let (catalog, settings) = (&*self.services.catalog, &self.services.settings);
+        let loaded = catalog.load_table(&job.ident)?;
+        // If the table was replaced, the next commit reports that.
+        if loaded.metadata.table_uuid != job.uuid {
+            return Ok(());
+        }
         let mut table = match job.table.take() {
-            Some(table) if !job.is_stale && !job.erases => table,
-            known => {
-                let loaded = catalog.load_table(&job.ident)?;
-                // If the table was replaced, the next commit reports that.
-                if loaded.metadata.table_uuid != job.uuid {
-                    return Ok(());
-                }
-                match known {
-                    Some(mut table) => table.refresh(loaded.metadata, loaded.storage).map(|()| table)?,
-                    None => Table::new(loaded.metadata, loaded.storage, settings.write_properties.clone())?,
-                }
-            }
+            Some(mut table) => table.refresh(loaded.metadata, loaded.storage).map(|()| table)?,
+            None => Table::new(loaded.metadata, loaded.storage, settings.write_properties.clone())?,
         };
+
         let searched_at = self.state.lock().searched_at.get(&job.ident).copied();
         // An erasure ends with its own search, whose failure must not keep it from the rest.
         let remove_orphans =
@@ -355,7 +348,7 @@ impl Shared {
         }
 
         if done.is_partial {
-            self.state.lock().push(Job { is_stale: true, erases: false, ..job.clone() });
+            self.state.lock().push(Job { erases: false, ..job.clone() });
         } else if self.has_timers()
             && let Some(at_ms) = table.next_step_ms(&options)?
         {
