@@ -12,7 +12,7 @@ import time
 import urllib.parse
 from collections.abc import Callable
 
-from age_nodes import LIMIT_SECONDS, Builds, Node, scenario
+from age_nodes import LIMIT_SECONDS, Builds, Node, clock_library, scenario
 from lake_costs import INTERVAL
 from measure import cpu_seconds, figure, levada
 from relay import WINDOW_BYTES, forward_delayed, relay
@@ -21,6 +21,7 @@ from verify import TABLE as WIDE_TABLE
 
 # isort: split
 import iceberg_servers
+import postgres
 from iceberg_readers import Warehouse, duckdb_process, duckdb_query
 
 # The values of each build, by the figure's name.
@@ -238,6 +239,10 @@ def main(options: argparse.Namespace) -> None:
         for name, values in measure(builds, options.age_size).items():
             figure("age", what=name, **values)
             results.setdefault((name,), {}).update(values)
+
+    # The first server creates the template of the others, which is not safe in several threads.
+    with postgres.temporary_server():
+        clock_library()
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         jobs = [pool.submit(run, measure, builds) for measure in chosen if measure in COUNTED]
