@@ -110,6 +110,22 @@ def test_an_empty_table_has_the_columns_of_its_first_row(daemons: Any, database:
             assert len(warehouse.load(f"shop.copy.{table}").schemas()) == 1
 
 
+def test_the_first_row_partitions_a_table_whose_partition_column_was_retyped(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY, region int)")
+    lakes = Lakes(daemons(), source(pg), {"iceberg.tables.default-partition-by": "region"})
+    lakes.expect_columns("t", ["id", "region"])
+
+    pg.sql("ALTER TABLE copy.t ALTER region TYPE text; INSERT INTO copy.t VALUES (1, 'north')")
+    lakes.expect("t", [(1, "north")])
+    eventually(lambda: count(lakes.histories, "t") > 0, True, lakes.worker)
+
+    for warehouse in (lakes.warehouse, lakes.histories):
+        table = warehouse.load("shop.copy.t")
+        assert [field.name for field in table.spec().fields] == ["region"]
+        assert {task.file.spec_id for task in table.scan().plan_files()} == {table.spec().spec_id}
+        assert set(table.scan(row_filter="region = 'north'").to_arrow()["id"].to_pylist()) == {1}
+
+
 @SLOW
 def test_an_empty_table_follows_migrations_without_a_trace(daemons: Any, database: Any) -> None:  # noqa: F811
     database.sql("CREATE TABLE copy.t (id int PRIMARY KEY, a int, b int, part int)")

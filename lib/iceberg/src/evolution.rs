@@ -97,8 +97,12 @@ impl TableMetadata {
             }
         }
 
-        let spec_id = self.partition_specs.iter().map(|spec| spec.spec_id.saturating_add(1)).max().unwrap_or(0);
-        Ok((fields != spec.fields).then_some(PartitionSpec { spec_id, fields }))
+        Ok((fields != spec.fields).then_some(PartitionSpec { spec_id: self.next_spec_id(), fields }))
+    }
+
+    /// The id for a new partition spec.
+    pub fn next_spec_id(&self) -> i32 {
+        self.partition_specs.iter().map(|spec| spec.spec_id.saturating_add(1)).max().unwrap_or(0)
     }
 }
 

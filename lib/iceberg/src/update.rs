@@ -194,7 +194,14 @@ impl Commit {
 
         self.updates.push(TableUpdate::SetCurrentSchema { schema_id });
 
-        let Some(spec) = metadata.following_spec(schema)? else { return Ok(()) };
+        if let Some(spec) = metadata.following_spec(schema)? {
+            self.select_spec(metadata, spec);
+        }
+        Ok(())
+    }
+
+    /// Adds the updates that make `spec` the one for new files. If it is new, it must have the table's next spec id.
+    pub fn select_spec(&mut self, metadata: &TableMetadata, spec: PartitionSpec) {
         self.requirements.extend([
             TableRequirement::AssertDefaultSpecId { default_spec_id: metadata.default_spec_id },
             TableRequirement::AssertLastAssignedPartitionId {
@@ -210,7 +217,6 @@ impl Commit {
                     .extend([TableUpdate::AddSpec { spec }, TableUpdate::SetDefaultSpec { spec_id: LAST_ADDED }]);
             }
         }
-        Ok(())
     }
 
     /// Gives this commit's snapshot a schema, which is added to the table if it is new. Unless it `is_current`, readers

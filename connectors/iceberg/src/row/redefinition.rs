@@ -21,6 +21,10 @@ pub(crate) fn redefine(stored: &Schema, wanted: &Schema, mut last_id: i32, kept:
             Some(old) if has_same_type(old, new) => {
                 fields.push(Field { doc: new.doc.clone().or_else(|| old.doc.clone()), ..old.clone() });
             }
+            // The first record widens it.
+            Some(old) if kept.contains(&old.id) && replacement::can_hold(old, &new.kind) => {
+                fields.push(Field { required: old.required && new.required, ..old.clone() });
+            }
             Some(old) if kept.contains(&old.id) => {
                 replaced.push((fields.len(), renumbered()));
                 fields.push(old.clone());
@@ -83,5 +87,10 @@ mod tests {
         assert_eq!(partitioned.fields[..2], free.fields);
         assert_eq!(partitioned.fields[2..], schema(&[(3, "dropped", Type::Date), (2, "retyped__1", Type::Int)]).fields);
         assert_eq!(redefine(&partitioned, &wanted, 6, &[2, 3]), None);
+    }
+
+    #[test]
+    fn a_partition_column_that_only_gets_wider_is_not_replaced() {
+        assert_eq!(redefine(&schema(&[(1, "n", Type::Int)]), &schema(&[(1, "n", Type::Long)]), 1, &[1]), None);
     }
 }

@@ -2,11 +2,19 @@
 //!
 //! Such a table is *provisional*: it loses nothing if its columns are replaced. Its first record defines them once more,
 //! and removes the mark before it is buffered. So an outdated description changes no table that has rows.
+//!
+//! Iceberg cannot drop a partition column, nor give its name to another. So only the first record partitions the table
+//! by the source's columns.
 
 use super::{Services, TableSink, target::loaded};
-use crate::{assignment::Assignment, error::Failure, event::Event, row::redefinition::redefine};
+use crate::{
+    assignment::Assignment,
+    error::Failure,
+    event::Event,
+    row::{redefinition::redefine, schema::partition_spec},
+};
 use levada_connector_api::ConnectorError;
-use levada_iceberg::{Commit, Schema, TableMetadata, catalog::CatalogError};
+use levada_iceberg::{Commit, PartitionSpec, Schema, TableMetadata, catalog::CatalogError};
 use std::collections::BTreeMap;
 
 /// The table property that marks it.
@@ -32,6 +40,9 @@ impl TableSink {
             Err(CatalogError::NotFound(_)) => {
                 let mut new = self.definition(model, services)?;
                 new.properties.insert(MARK.to_owned(), "true".to_owned());
+                if self.settings.partition_by.iter().any(|term| term.column != services.settings.added.commit_time) {
+                    new.spec = PartitionSpec::default();
+                }
                 return self.create_in_catalog(&new, services).map(drop);
             }
             Err(error) => return Err(error.into()),
@@ -75,11 +86,18 @@ impl TableSink {
             let removed = Vec::from_iter(is_final.then(|| MARK.to_owned()));
             let mut commit = Commit::set_properties(metadata, &target.branch, BTreeMap::new(), removed);
             let schema = redefine(metadata.schema()?, wanted, metadata.last_column_id, &target.partition_columns);
-            if let Some(schema) = schema {
+            if let Some(schema) = schema.clone() {
                 let change = Commit::set_schema(metadata, schema).map_err(|error| Failure::unfollowed(&error))?;
                 commit.requirements.retain(|own| !change.requirements.contains(own));
                 commit.requirements.extend(change.requirements);
                 commit.updates.extend(change.updates);
+            }
+
+            // Another engine may have partitioned it already.
+            if is_final && target.partition_columns.is_empty() && !self.settings.partition_by.is_empty() {
+                let schema = schema.as_ref().unwrap_or(metadata.schema()?);
+                let spec = partition_spec(schema, &services.settings.keys, &self.settings)?;
+                commit.select_spec(metadata, PartitionSpec { spec_id: metadata.next_spec_id(), ..spec });
             }
             if commit.updates.is_empty() {
                 return Ok(());
