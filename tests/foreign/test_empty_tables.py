@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+import iceberg_servers
 import postgres
 from change_files import eventually
 from iceberg_readers import Warehouse, duckdb_query
@@ -148,6 +149,22 @@ def test_an_empty_table_follows_migrations_without_a_trace(daemons: Any, databas
     lakes.wait_for_all()
     lakes.expect_columns("t", ["id", "b", "d"])
     assert counts(verify(lakes.daemon, EQUAL, sink="history")) == {"t": 1, "later": 0}
+
+
+@SLOW
+def test_a_rest_catalog_takes_the_rollback_of_a_migration(daemons: Any, pg: postgres.Server, scratch: Any) -> None:  # noqa: F811
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    with iceberg_servers.servers(scratch) as (warehouse, _):
+        tables = Tables(daemons(), source(pg), warehouse.sink_keys() | {"iceberg.tables.default-partition-by": "id"})
+        tables.wait_until_complete()
+
+        for change, own in (("ADD n int", ["id", "n"]), ("DROP n", ["id"])):
+            pg.sql(f"ALTER TABLE t {change}")
+            eventually(lambda: warehouse.load("shop.public.t").schema().column_names, [*own, *ADDED], tables.worker)
+
+        pg.sql("INSERT INTO t VALUES (1)")
+        tables.wait_until_complete()
+        assert [task.file.partition[0] for task in warehouse.load("shop.public.t").scan().plan_files()] == [1]
 
 
 @SLOW

@@ -109,7 +109,7 @@ impl TableMetadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Commit, Field, Transform, Type};
+    use crate::{Commit, Field, TableUpdate, Transform, Type};
     use serde_json::json;
     use std::collections::BTreeMap;
 
@@ -150,6 +150,15 @@ mod tests {
 
         let outdated = Commit::set_schema(&unsorted, without).unwrap();
         assert!(matches!(sorted.apply(&outdated.updates, "v1", 0), Err(Error::Conflict(_))));
+    }
+
+    #[test]
+    fn an_earlier_schema_is_selected_by_its_id() {
+        let first = table(&[]);
+        let second = alter(&first, schema(&[(1, "id", Type::Long)])).unwrap();
+
+        let back = Commit::set_schema(&second, first.schema().unwrap().clone()).unwrap();
+        assert_eq!(back.updates, [TableUpdate::SetCurrentSchema { schema_id: first.current_schema_id }]);
     }
 
     #[test]

@@ -165,8 +165,15 @@ impl Commit {
     /// becomes unsorted.
     pub fn set_schema(metadata: &TableMetadata, schema: Schema) -> Result<Self> {
         let mut commit = Self::for_schema(metadata, &schema)?;
-        commit.select_schema(metadata, &schema, LAST_ADDED)?;
-        commit.updates.insert(0, schema_addition(metadata, schema));
+
+        // Java reuses an equal schema, as after a migration was rolled back, and then has no last added one.
+        let id = metadata.schema_id_for(&schema);
+        if id == metadata.next_schema_id() {
+            commit.select_schema(metadata, &schema, LAST_ADDED)?;
+            commit.updates.insert(0, schema_addition(metadata, schema));
+        } else {
+            commit.select_schema(metadata, &schema, id)?;
+        }
         Ok(commit)
     }
 
