@@ -63,13 +63,21 @@ struct State {
     erased_at: BTreeMap<TableIdent, Instant>,
     /// The errors of erasures, which the success of an ordinary step does not clear.
     failed_erasures: BTreeMap<TableIdent, FailedErasure>,
-    /// The report of each table whose last erasure could not search for orphan files.
-    unlisted: BTreeMap<TableIdent, Diagnostic>,
+    /// The error of each table whose last erasure could not search for orphan files.
+    unlisted: BTreeMap<TableIdent, String>,
     /// The files of each table that could not be deleted.
     undeleted: BTreeMap<TableIdent, Arc<Mutex<Vec<String>>>>,
 }
 
 impl State {
+    /// One missing permission concerns every table, and a note for each would bury all other reports.
+    fn unlisted_note(&self) -> Option<Diagnostic> {
+        let (table, error) = self.unlisted.first_key_value()?;
+        let others = if self.unlisted.len() > 1 { " and others" } else { "" };
+        let text = format!("table {table}{others}: erasure may miss what a crash has left behind, because {error}");
+        Some(Diagnostic::note(text))
+    }
+
     /// A table that is already queued keeps its place.
     fn push(&mut self, job: Job) {
         match self.queue.iter_mut().find(|queued| queued.ident == job.ident) {
@@ -205,7 +213,7 @@ impl Maintainer {
         let state = self.shared.state.lock();
 
         let failed = state.failed_erasures.values().map(|failed| failed.report(limit, Instant::now()));
-        failed.chain(state.unlisted.values().cloned()).collect()
+        failed.chain(state.unlisted_note()).collect()
     }
 }
 
@@ -391,8 +399,7 @@ impl Shared {
         let search = Maintenance { rewrite: false, expire: false, remove_orphans: true, ..options };
         match table.maintain(&*self.services.catalog, ident, &search) {
             Err(error @ Error::Unlisted(_)) => {
-                let text = format!("table {ident}: erasure may miss what a crash has left behind, because {error}");
-                self.state.lock().unlisted.insert(ident.clone(), Diagnostic::note(text));
+                self.state.lock().unlisted.insert(ident.clone(), error.to_string());
                 Ok(())
             }
             outcome => {
@@ -406,6 +413,15 @@ impl Shared {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tables_that_cannot_be_listed_share_one_note() {
+        let mut state = State::default();
+        assert!(state.unlisted_note().is_none());
+
+        state.unlisted.extend(["db.a", "db.b"].map(|name| (TableIdent::parse(name).unwrap(), "denied".to_owned())));
+        assert!(state.unlisted_note().unwrap().text.starts_with("table db.a and others: "));
+    }
 
     #[test]
     fn a_failed_erasure_stays_due_until_one_succeeds() {
