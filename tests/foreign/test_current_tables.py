@@ -138,6 +138,13 @@ def test_values_leave_the_files_and_the_manifests(daemons: Any, pg: postgres.Ser
     assert cli(tables.daemon, *report["diagnostic"]["remedies"][-1]["action"]["command"][1:]).returncode == 0
     eventually(lambda: problems(tables.worker, "lake", "old_table_kept"), [], tables.worker)
 
+    # A new topic makes the sink load each of its tables again.
+    shutil.rmtree(tables.warehouse.directory("shop.public.t"))
+    pg.sql("CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)")
+    tables.expect("later", [(1,)])
+    tables.wait_until_complete()
+    assert problems(tables.worker, "lake", "table_stopped") == []
+
 
 @pytest.mark.slow
 def test_the_report_of_an_old_table_ends_when_it_returns_or_is_dropped(daemons: Any, database: Any) -> None:  # noqa: F811

@@ -26,6 +26,12 @@ impl Rejection {
 #[error("the table is gone")]
 pub(crate) struct TableGone;
 
+impl TableGone {
+    pub(crate) fn marks(error: &ConnectorError) -> bool {
+        error.source.as_ref().is_some_and(|cause| cause.is::<Self>())
+    }
+}
+
 /// A failed operation on a table.
 #[derive(Debug)]
 pub(crate) enum Failure {

@@ -174,7 +174,7 @@ impl Lane {
             error.kind == ErrorKind::Fatal && self.outage.as_ref().is_none_or(|it| it.kind != error.kind);
 
         let rejection = error.rejection();
-        let is_gone = error.source.as_ref().is_some_and(|cause| cause.is::<TableGone>());
+        let is_gone = TableGone::marks(&error);
         let message = self.stop.as_ref().map_or(error.message, |stop| stop.cause().to_string());
         let took = started.elapsed();
         let pause = if took >= SLOW_FAILURE { (took * 3).min(MAX_PAUSE) } else { Duration::ZERO };
@@ -220,7 +220,16 @@ impl Lane {
     pub(crate) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
         if self.needs_check {
             if self.table.exists() {
-                self.table.load(services, assignment)?;
+                let is_idle = self.uncommitted().next().is_none();
+                match self.table.load(services, assignment) {
+                    // Users drop the old table of a rename, as its report asks them to.
+                    Err(Failure::Task(error))
+                        if TableGone::marks(&error) && is_idle && self.table.has_gone_source(services) =>
+                    {
+                        self.table.unload(services);
+                    }
+                    outcome => outcome?,
+                }
             }
             self.table.check_history(services, assignment)?;
             self.needs_check = false;

@@ -24,9 +24,11 @@ pub(crate) fn check<'a>(
     reports
 }
 
-/// Whether the source table of a topic is gone.
-pub(super) fn contains(topic: &str, services: &Services) -> bool {
-    read(services).get(topic).is_some_and(Option::is_some)
+impl TableSink {
+    /// Whether the source table of its topic is gone.
+    pub(crate) fn has_gone_source(&self, services: &Services) -> bool {
+        self.history_of.as_deref().is_some_and(|topic| read(services).get(topic).is_some_and(Option::is_some))
+    }
 }
 
 fn read(services: &Services) -> GoneTables {

@@ -4,7 +4,6 @@ use super::{
     Maintainer, Services,
     buffer::{Incomplete, Kind, Operation, detached},
     current::Binding,
-    gone_tables,
     history::History,
     provisional::is_provisional,
     target::{Target, loaded},
@@ -114,7 +113,7 @@ impl TableSink {
         self.load(services, assignment)?;
 
         // Users drop the old table of a rename, and nothing could fill it again.
-        if !self.exists() && !gone_tables::contains(&topic, services) {
+        if !self.exists() && !self.has_gone_source(services) {
             let text = format!("table {} does not exist, although the sink has written its topic before", self.ident);
             // A restart finds the same gap, and must not undo its dismissal.
             let report = gap(Diagnostic::degraded(text)).with_occurrence(format!("missing at {start}"));
@@ -250,6 +249,12 @@ impl TableSink {
             }
             services.spare_indexes.lock().insert(target.uuid, (target.mapper.id_field_ids(), target.index));
         }
+    }
+
+    /// Forgets the loaded table, as a restart would.
+    pub(crate) fn unload(&mut self, services: &Services) {
+        let (history_of, committed_records) = (self.history_of.take(), self.committed_records);
+        *self = Self { history_of, committed_records, ..Self::of(self.ident.clone(), services) };
     }
 
     /// Frees the metadata and cached manifests. The key index stays.
