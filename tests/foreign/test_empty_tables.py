@@ -153,7 +153,7 @@ def test_an_empty_table_follows_migrations_without_a_trace(daemons: Any, databas
 
 @SLOW
 def test_a_rest_catalog_takes_the_rollback_of_a_migration(daemons: Any, pg: postgres.Server, scratch: Any) -> None:  # noqa: F811
-    pg.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE filled (id int PRIMARY KEY); INSERT INTO filled VALUES (1)")
     with iceberg_servers.servers(scratch) as (warehouse, _):
         tables = Tables(daemons(), source(pg), warehouse.sink_keys() | {"iceberg.tables.default-partition-by": "id"})
         tables.wait_until_complete()
