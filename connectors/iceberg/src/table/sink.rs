@@ -253,7 +253,8 @@ impl TableSink {
 
     /// Forgets the loaded table, as a restart would.
     pub(crate) fn unload(&mut self, services: &Services) {
-        let (history_of, committed_records) = (self.history_of.take(), self.committed_records);
+        let history_of = self.history_of.take();
+        let committed_records = self.committed_records;
         *self = Self { history_of, committed_records, ..Self::of(self.ident.clone(), services) };
     }
 
