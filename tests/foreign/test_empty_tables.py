@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+import iceberg_servers
 import postgres
 from change_files import eventually
 from iceberg_readers import Warehouse, duckdb_query
@@ -110,6 +111,22 @@ def test_an_empty_table_has_the_columns_of_its_first_row(daemons: Any, database:
             assert len(warehouse.load(f"shop.copy.{table}").schemas()) == 1
 
 
+def test_the_first_row_partitions_a_table_whose_partition_column_was_retyped(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY, region int)")
+    lakes = Lakes(daemons(), source(pg), {"iceberg.tables.default-partition-by": "region"})
+    lakes.expect_columns("t", ["id", "region"])
+
+    pg.sql("ALTER TABLE copy.t ALTER region TYPE text; INSERT INTO copy.t VALUES (1, 'north')")
+    lakes.expect("t", [(1, "north")])
+    eventually(lambda: count(lakes.histories, "t") > 0, True, lakes.worker)
+
+    for warehouse in (lakes.warehouse, lakes.histories):
+        table = warehouse.load("shop.copy.t")
+        assert [field.name for field in table.spec().fields] == ["region"]
+        assert {task.file.spec_id for task in table.scan().plan_files()} == {table.spec().spec_id}
+        assert set(table.scan(row_filter="region = 'north'").to_arrow()["id"].to_pylist()) == {1}
+
+
 @SLOW
 def test_an_empty_table_follows_migrations_without_a_trace(daemons: Any, database: Any) -> None:  # noqa: F811
     database.sql("CREATE TABLE copy.t (id int PRIMARY KEY, a int, b int, part int)")
@@ -132,6 +149,22 @@ def test_an_empty_table_follows_migrations_without_a_trace(daemons: Any, databas
     lakes.wait_for_all()
     lakes.expect_columns("t", ["id", "b", "d"])
     assert counts(verify(lakes.daemon, EQUAL, sink="history")) == {"t": 1, "later": 0}
+
+
+@SLOW
+def test_a_rest_catalog_takes_the_rollback_of_a_migration(daemons: Any, pg: postgres.Server, scratch: Any) -> None:  # noqa: F811
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE filled (id int PRIMARY KEY); INSERT INTO filled VALUES (1)")
+    with iceberg_servers.servers(scratch) as (warehouse, _):
+        tables = Tables(daemons(), source(pg), warehouse.sink_keys() | {"iceberg.tables.default-partition-by": "id"})
+        tables.wait_until_complete()
+
+        for change, own in (("ADD n int", ["id", "n"]), ("DROP n", ["id"])):
+            pg.sql(f"ALTER TABLE t {change}")
+            eventually(lambda: warehouse.load("shop.public.t").schema().column_names, [*own, *ADDED], tables.worker)
+
+        pg.sql("INSERT INTO t VALUES (1)")
+        tables.wait_until_complete()
+        assert [task.file.partition[0] for task in warehouse.load("shop.public.t").scan().plan_files()] == [1]
 
 
 @SLOW

@@ -97,15 +97,19 @@ impl TableMetadata {
             }
         }
 
-        let spec_id = self.partition_specs.iter().map(|spec| spec.spec_id.saturating_add(1)).max().unwrap_or(0);
-        Ok((fields != spec.fields).then_some(PartitionSpec { spec_id, fields }))
+        Ok((fields != spec.fields).then_some(PartitionSpec { spec_id: self.next_spec_id(), fields }))
+    }
+
+    /// The id for a new partition spec.
+    pub fn next_spec_id(&self) -> i32 {
+        self.partition_specs.iter().map(|spec| spec.spec_id.saturating_add(1)).max().unwrap_or(0)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Commit, Field, Transform, Type};
+    use crate::{Commit, Field, TableUpdate, Transform, Type};
     use serde_json::json;
     use std::collections::BTreeMap;
 
@@ -146,6 +150,15 @@ mod tests {
 
         let outdated = Commit::set_schema(&unsorted, without).unwrap();
         assert!(matches!(sorted.apply(&outdated.updates, "v1", 0), Err(Error::Conflict(_))));
+    }
+
+    #[test]
+    fn an_earlier_schema_is_selected_by_its_id() {
+        let first = table(&[]);
+        let second = alter(&first, schema(&[(1, "id", Type::Long)])).unwrap();
+
+        let back = Commit::set_schema(&second, first.schema().unwrap().clone()).unwrap();
+        assert_eq!(back.updates, [TableUpdate::SetCurrentSchema { schema_id: first.current_schema_id }]);
     }
 
     #[test]

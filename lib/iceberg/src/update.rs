@@ -166,8 +166,15 @@ impl Commit {
     /// becomes unsorted.
     pub fn set_schema(metadata: &TableMetadata, schema: Schema) -> Result<Self> {
         let mut commit = Self::for_schema(metadata, &schema)?;
-        commit.select_schema(metadata, &schema, LAST_ADDED)?;
-        commit.updates.insert(0, schema_addition(metadata, schema));
+
+        // Java reuses an equal schema, as after a migration was rolled back, and then has no last added one.
+        let id = metadata.schema_id_for(&schema);
+        if id == metadata.next_schema_id() {
+            commit.select_schema(metadata, &schema, LAST_ADDED)?;
+            commit.updates.insert(0, schema_addition(metadata, schema));
+        } else {
+            commit.select_schema(metadata, &schema, id)?;
+        }
         Ok(commit)
     }
 
@@ -195,7 +202,14 @@ impl Commit {
 
         self.updates.push(TableUpdate::SetCurrentSchema { schema_id });
 
-        let Some(spec) = metadata.following_spec(schema)? else { return Ok(()) };
+        if let Some(spec) = metadata.following_spec(schema)? {
+            self.select_spec(metadata, spec);
+        }
+        Ok(())
+    }
+
+    /// Adds the updates that make `spec` the one for new files. If it is new, it must have the table's next spec id.
+    pub fn select_spec(&mut self, metadata: &TableMetadata, spec: PartitionSpec) {
         self.requirements.extend([
             TableRequirement::AssertDefaultSpecId { default_spec_id: metadata.default_spec_id },
             TableRequirement::AssertLastAssignedPartitionId {
@@ -211,7 +225,6 @@ impl Commit {
                     .extend([TableUpdate::AddSpec { spec }, TableUpdate::SetDefaultSpec { spec_id: LAST_ADDED }]);
             }
         }
-        Ok(())
     }
 
     /// Gives this commit's snapshot a schema, which is added to the table if it is new. Unless it `is_current`, readers
