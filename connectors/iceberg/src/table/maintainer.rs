@@ -421,7 +421,7 @@ mod tests {
         assert!(state.unlisted_note().is_none());
 
         state.unlisted.extend(["db.a", "db.b"].map(|name| (TableIdent::parse(name).unwrap(), "denied".to_owned())));
-        assert!(state.unlisted_note().unwrap().text.starts_with("table db.a and others: "));
+        assert!(state.unlisted_note().unwrap().message.starts_with("table db.a and others: "));
     }
 
     #[test]
