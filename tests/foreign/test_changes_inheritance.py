@@ -44,5 +44,13 @@ def test_a_parent_is_complete_unless_its_children_cannot_be_captured(daemons: An
     assert not is_complete("public.hyper", "--wait", "1s")
 
     assert counts(verify(node, EQUAL, "--table", "whole")) == {"whole": 1}
+
+    # One command covers all tables, since each would replace the list of the one before.
     [remedy] = reports("table_not_captured")["public.hyper"]["remedies"]
-    assert remedy["fix"]["configure"]["set"] == [["table.exclude.list", r"public.unwanted,public\.hyper"]]
+    assert reports("table_not_captured")["public.volatile"]["remedies"] == [remedy]
+    [(key, patterns)] = remedy["fix"]["configure"]["set"]
+    assert cli(node, "connectors", "config", "shop", "--set", f"{key}={patterns}").returncode == 0
+
+    # Children that a user has excluded need nobody's attention.
+    eventually(lambda: sorted(reports("children_excluded")), ["public.partial", "public.volatile"], worker)
+    eventually(lambda: "Nothing needs a person." in cli(node, "repair", "shop", "--dry-run").stdout, True, worker)

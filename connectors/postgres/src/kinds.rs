@@ -28,7 +28,7 @@ levada_connector_api::declare_kinds! {
 
     /// A table's copy has only the table's own rows, and the source's lists leave out tables that inherit from it. If you
     /// need their rows, select those tables too. Each gets its own copy.
-    pub(crate) CHILDREN_EXCLUDED = "children_excluded", None, WithCondition, notable;
+    pub(crate) CHILDREN_EXCLUDED = "children_excluded", None, WithCondition;
 
     /// The publication's column list lacks columns of a mirrored table, so the copy does not get their values. Publish
     /// them, or exclude them with `column.exclude.list`.

@@ -14,6 +14,7 @@ mod facts;
 mod items;
 mod operations;
 mod plan;
+mod restart;
 #[cfg(test)]
 mod tests;
 mod wording;

@@ -1,23 +1,17 @@
 //! Requests one operation of a repair through the routes that users call, and waits for its end.
 
-use super::items::tables_of;
+use super::{items::tables_of, restart};
 use crate::{
     context::Context,
-    control::Command,
     error::{ErrorKind, PipelineError},
     members::Members,
     v1::{RepairAction, RepairItem},
 };
-use levada_env::{
-    Instant,
-    time::{self, Duration},
-};
+use levada_env::time::{self, Duration};
 use levada_reconciler::ResyncRequest;
 use levada_verify::{Request, State, TableReport, Verdict};
 
-const POLL: Duration = Duration::from_millis(300);
-/// How long a restarted sink may take to commit a record of a stopped table.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const POLL: Duration = Duration::from_millis(300);
 
 /// How an operation has ended.
 pub(super) enum Outcome {
@@ -34,7 +28,7 @@ impl Outcome {
         Self::Ended(vec![error.message().to_owned()])
     }
 
-    fn rejected(error: &PipelineError) -> Self {
+    pub(super) fn rejected(error: &PipelineError) -> Self {
         if error.kind() == ErrorKind::Conflict {
             Self::Postponed(error.message().to_owned())
         } else {
@@ -49,7 +43,7 @@ pub(super) async fn run(cx: &Context, members: &Members, items: &[RepairItem], m
     let tables = tables_of(items);
 
     match action {
-        RepairAction::Restart => restart(cx, connector, tables).await,
+        RepairAction::Restart => restart::run(cx, connector, tables).await,
         RepairAction::Resync => {
             let request = ResyncRequest { tables, max_deletes, cautious: true, ..ResyncRequest::default() };
             resync(cx, connector, &request).await
@@ -63,29 +57,6 @@ pub(super) async fn run(cx: &Context, members: &Members, items: &[RepairItem], m
             repair_by_key(cx, connector, &request).await
         }
     }
-}
-
-/// A sink looks healthy until it fails again, so only its commits show that a restart has helped.
-async fn restart(cx: &Context, sink: &str, topics: Vec<String>) -> Outcome {
-    let mut stopped: Vec<_> = topics.into_iter().map(|topic| (committed(cx, sink, &topic), topic)).collect();
-    if let Err(error) = cx.control.apply(sink, Command::Restart).await {
-        return Outcome::rejected(&error);
-    }
-
-    let started = Instant::now();
-    while !stopped.is_empty() && started.elapsed() < RESTART_TIMEOUT {
-        time::sleep(POLL).await;
-        stopped.retain(|(before, topic)| committed(cx, sink, topic) <= *before);
-    }
-
-    Outcome::Ended(stopped.iter().map(|(_, topic)| format!("{topic}: no record has been committed since")).collect())
-}
-
-/// The sum of a sink's committed offsets in a topic.
-fn committed(cx: &Context, sink: &str, topic: &str) -> i64 {
-    let positions = cx.monitor.positions(sink).unwrap_or_default();
-    let own = positions.partitions.iter().filter(|position| *position.partition.topic == *topic);
-    own.filter_map(|position| position.committed).fold(0, i64::saturating_add)
 }
 
 async fn resync(cx: &Context, source: &str, request: &ResyncRequest) -> Outcome {

@@ -33,10 +33,12 @@ pub(crate) async fn report_children(settings: &Settings, sql: &Sql, filters: &Fi
         let published = Published::load(sql, &settings.config.streaming.publication_name, filters).await?;
         children.retain(|child| published.contains(child.parent_oid));
 
-        for family in children.chunk_by(|a, b| a.parent_oid == b.parent_oid) {
-            let missing = Missing::among(family, filters, &published);
-            found.extend(missing.report(&family[0].parent, settings.context.connector(), &settings.raw));
-        }
+        let families = children.chunk_by(|a, b| a.parent_oid == b.parent_oid);
+        let families: Vec<_> =
+            families.map(|family| (&family[0].parent, Missing::among(family, filters, &published))).collect();
+
+        let remedy = exclusion(&families, settings.context.connector(), &settings.raw);
+        found.extend(families.iter().filter_map(|(table, missing)| missing.report(table, remedy.as_ref())));
     }
 
     settings.problems.set("children", reports(found.into_iter().map(TableProblem::from)));
@@ -71,12 +73,10 @@ impl<'a> Missing<'a> {
         missing
     }
 
-    fn report(&self, table: &TableId, connector: &str, config: &Config) -> Option<Diagnostic> {
-        let not_captured = |text: String, instruction: &str, unwanted: &[&TableId]| {
+    fn report(&self, table: &TableId, exclusion: Option<&Remedy>) -> Option<Diagnostic> {
+        let not_captured = |text: String| {
             let mut report = Diagnostic::degraded(text).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED);
-            if let Some((key, list)) = list_without(config, unwanted) {
-                report.remedies.push(Remedy::set(instruction, connector, &[(key, &list)]));
-            }
+            report.remedies.extend(exclusion.cloned());
             report
         };
 
@@ -85,14 +85,14 @@ impl<'a> Missing<'a> {
                 "table {table} is a hypertable of TimescaleDB, whose rows are in chunks that cannot be captured; \
                  exclude it"
             );
-            not_captured(text, "To continue without it, run", &[table])
+            not_captured(text)
         } else if !self.unsent.is_empty() {
             let text = format!(
                 "table {table} has rows in inheriting tables that are not captured ({}); make each a logged table of \
                  the publication, or exclude it",
                 named(&self.unsent)
             );
-            not_captured(text, "To continue without their rows, run", &self.unsent)
+            not_captured(text)
         } else if !self.excluded.is_empty() {
             let text = format!(
                 "the copy of table {table} has only its own rows, and these tables that inherit from it are not \
@@ -105,6 +105,25 @@ impl<'a> Missing<'a> {
         };
         Some(report.with_table(table.to_string()))
     }
+}
+
+/// One command for all tables, because it replaces the whole list, so that a second one would undo the first.
+fn exclusion(families: &[(&TableId, Missing<'_>)], connector: &str, config: &Config) -> Option<Remedy> {
+    let mut unwanted = Vec::new();
+    for (table, missing) in families {
+        if missing.has_chunks {
+            unwanted.push(*table);
+        } else {
+            unwanted.extend(&missing.unsent);
+        }
+    }
+
+    // A table can have several ancestors.
+    unwanted.sort_by_cached_key(ToString::to_string);
+    unwanted.dedup();
+
+    let (key, list) = list_without(config, &unwanted)?;
+    Some(Remedy::set("If no target needs the rows of any of these tables, run", connector, &[(key, &list)]))
 }
 
 fn named(tables: &[&TableId]) -> String {
