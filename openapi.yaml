@@ -3648,7 +3648,7 @@ components:
               hides_archive: {type: boolean, description: That truncation hides the archived rows of its dropped partitions}
               emptied_sinks: {type: array, items: {type: string}, description: Their copies are empty until the rows arrive}
               needs_no_limit: {type: boolean, description: That may remove more rows than the limit on deletes allows}
-              hazard: {enum: [other_server, held, archive, null], description: What only a person should accept}
+              hazard: {enum: [other_server, held, archive, inherited_rows, null], description: What only a person should accept}
               topics: {type: array, items: {type: string}, description: The topics that may receive its rows}
               sinks:
                 type: array

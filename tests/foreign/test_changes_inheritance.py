@@ -14,6 +14,8 @@ TABLES = """
     CREATE TABLE partial (id int PRIMARY KEY); CREATE TABLE unwanted (PRIMARY KEY (id)) INHERITS (partial);
     CREATE TABLE volatile (id int PRIMARY KEY);
     CREATE TABLE hyper (id int PRIMARY KEY); CREATE TABLE _timescaledb_internal._hyper_1_1_chunk () INHERITS (hyper);
+    CREATE SCHEMA chunks;
+    CREATE TABLE moved (id int PRIMARY KEY); CREATE TABLE chunks._hyper_2_2_chunk () INHERITS (moved);
     INSERT INTO whole VALUES (1); INSERT INTO whole_1 VALUES (1), (2); INSERT INTO unwanted VALUES (3)"""
 
 
@@ -38,7 +40,7 @@ def test_a_parent_is_complete_unless_its_children_cannot_be_captured(daemons: An
     eventually(lambda: current_rows(node.directory / "lake/shop.public.whole", "id"), [(1,)], worker)
 
     pg.sql("CREATE UNLOGGED TABLE scratch () INHERITS (volatile)")
-    eventually(uncaptured, ["public.hyper", "public.volatile"], worker)
+    eventually(uncaptured, ["public.hyper", "public.moved", "public.volatile"], worker)
     assert list(reports("children_excluded")) == ["public.partial"]
     assert is_complete("public.whole", "public.partial", "--wait", "60s")
     assert not is_complete("public.hyper", "--wait", "1s")

@@ -59,7 +59,7 @@ impl RunState {
     }
 
     /// Whether a user has paused or stopped it, so that no progress is expected.
-    pub(crate) fn is_suspended(self) -> bool {
+    pub fn is_suspended(self) -> bool {
         matches!(self, Self::Paused | Self::Stopped)
     }
 

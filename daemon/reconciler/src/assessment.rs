@@ -172,6 +172,13 @@ impl TableFacts {
         self.open().any(|change| change.removes_rows) && self.sinks.iter().all(|sink| self.accepts_evidence(sink))
     }
 
+    /// Whether a copy may still have the rows of inheriting tables, which only a user may remove (invariant 15). A
+    /// dismissal keeps them.
+    pub(crate) fn has_inherited_rows(&self) -> bool {
+        let mut reviews = self.sinks.iter().map(|sink| &sink.review).chain(self.logs.iter().map(|log| &log.review));
+        reviews.any(|review| Some(review.settled) < self.record.inherited_at)
+    }
+
     /// Whether a change that removes rows explains all extra rows of a copy. It does not explain those of an open gap, and a
     /// routed table may share its copy with others.
     fn accepts_evidence(&self, sink: &KeyedSink) -> bool {

@@ -85,6 +85,9 @@ pub enum ManualReason {
     /// The repair would remove rows that are kept on purpose.
     #[error("its target keeps the rows of dropped partitions as an archive, and the repair would hide them")]
     Archive,
+    /// The repair would remove the rows that an earlier read has taken from the table's children.
+    #[error("its target may have rows of the tables that inherit from it, and the repair would remove them")]
+    InheritedRows,
     /// After a gap in the stream, only a comparison can limit what is deleted. This is why there is none.
     #[error("changes are missing from the stream, and it cannot be compared: {0}")]
     Incomparable(String),

@@ -83,14 +83,18 @@ impl ChangedTable {
     /// What the health of `source` says about its tables, the most urgent first.
     pub fn diagnostics(source: &str, tables: &[Self]) -> Vec<Diagnostic> {
         let mut tables = Vec::from_iter(tables);
-        tables
-            .sort_by_key(|table| (!table.needs_confirmation, table.outdated_sinks.is_empty(), table.causes.is_empty()));
+        tables.sort_by_key(|table| (!table.needs_confirmation, !table.is_cause(), table.causes.is_empty()));
         let named = tables.iter().take(NAMED_TABLES).flat_map(|table| [table.notice(source), table.problem(source)]);
         let others = (tables.len() > NAMED_TABLES).then(|| {
             Diagnostic::note(format!("{} more tables have changed", tables.len() - NAMED_TABLES))
                 .with_remedy(Remedy::fix("for all reported tables, run", Fix::resync(source, ResyncTables::Reported)))
         });
         named.flatten().chain(others).collect()
+    }
+
+    /// Whether its report makes the source unhealthy.
+    fn is_cause(&self) -> bool {
+        !self.outdated_sinks.is_empty() || self.outdates_application || self.needs_confirmation
     }
 
     fn dismissal(&self, instruction: &str, source: &str) -> Remedy {
@@ -116,10 +120,9 @@ impl ChangedTable {
         };
         let facts: Vec<_> = causes.iter().cloned().chain(outdated).chain(remarks.iter().cloned()).collect();
         let facts = facts.join("; ");
-        let is_cause = !outdated_sinks.is_empty() || self.outdates_application || *needs_confirmation;
         let about = |kind, state: &str| {
             let text = format!("table {table}{state}: {facts}");
-            let report = if is_cause { Diagnostic::degraded(text) } else { Diagnostic::note(text) };
+            let report = if self.is_cause() { Diagnostic::degraded(text) } else { Diagnostic::note(text) };
             report.with_kind(kind).with_table(table).with_occurrence(occurrence(causes, self.causes_revision))
         };
         let resync = |instruction: &str| resync_remedy(instruction, Some(source), table, self.max_deletes);

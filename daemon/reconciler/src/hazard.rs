@@ -20,25 +20,40 @@ pub enum Hazard {
     /// Its truncation would end an archive.
     #[error("queries would no longer return the archived rows of dropped partitions")]
     Archive,
+    /// It would remove the rows that an earlier read has taken from the table's children.
+    #[error("queries would no longer return the rows of the tables that inherit from it")]
+    InheritedRows,
 }
 
 impl Hazard {
     /// The hazard of one table, if it has any.
     pub(crate) fn of(pipeline: &Pipeline, facts: &TableFacts) -> Option<Self> {
-        // A source that has resumed on another server leaves the repair of its other tables to a user.
-        let is_unconfirmed = |change: &Change| change.log_repair.is_none() && !change.is_suspicion();
-        let has_unconfirmed_change = facts.logs.iter().any(|log| facts.missing_from(log).any(is_unconfirmed));
-
-        if pipeline.source.gap == Some(StreamGap::Diverged) || has_unconfirmed_change {
+        if pipeline.source.gap == Some(StreamGap::Diverged) || has_unconfirmed_change(pipeline, facts) {
             Some(Self::OtherServer)
         } else if facts.record.holds(&facts.own).next().is_some() {
             Some(Self::Held)
+        } else if facts.has_inherited_rows() {
+            Some(Self::InheritedRows)
         } else if facts.record.has_archive && pipeline.source.connector.rows.truncates_before_snapshot {
             Some(Self::Archive)
         } else {
             None
         }
     }
+}
+
+/// A source that has resumed on another server leaves the repair of its other tables to a user.
+fn has_unconfirmed_change(pipeline: &Pipeline, facts: &TableFacts) -> bool {
+    let is_unconfirmed = |change: &Change| {
+        change.log_repair.is_none() && !change.is_suspicion() && change.subject != ChangeSubject::InheritedRows
+    };
+
+    // Other sources mark no change as safe to repair, so the lack of that mark says nothing about their copies.
+    let marks_changes = !facts.is_mirror && pipeline.source.connector.rows.truncates_before_snapshot;
+    let is_in_copy = |change: &&Change| facts.sinks.iter().any(|sink| change.revision > sink.review.settled);
+
+    facts.logs.iter().any(|log| facts.missing_from(log).any(is_unconfirmed))
+        || (marks_changes && facts.unsent().filter(is_in_copy).any(is_unconfirmed))
 }
 
 /// Whether the limit on deletes protects a table's change logs, so that their truncation would circumvent it.

@@ -75,6 +75,9 @@ fn check_consent(facts: &TableFacts, outdated: &[OutdatedLog<'_>]) -> Result<(),
     if let Some(reason) = facts.logs.iter().find_map(|log| log.manual_reason.clone()) {
         return Err(reason);
     }
+    if facts.has_inherited_rows() {
+        return Err(ManualReason::InheritedRows);
+    }
 
     // An unconfirmed suspicion causes no repair, but does not prevent one either.
     let missing = || outdated.iter().flat_map(OutdatedLog::missing);

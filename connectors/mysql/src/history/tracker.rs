@@ -404,7 +404,7 @@ impl Tracker {
                     || is_outdated
                     || self.histories.contains(&name.to_string());
                 let has_joined = std::mem::take(&mut lineage.has_joined) || (lineage.is_new && was_captured);
-                if has_joined && reloads_new && self.histories.has_archive(&name.to_string()) {
+                if has_joined && reloads_new && self.histories.forbids_reload(&name.to_string()) {
                     self.histories.streamed(&name.to_string(), StreamEvent::Unlogged(Unlogged::Rejoined), now_ms);
                 } else if has_joined && reloads_new {
                     // Without a key, the rows that were streamed before the read would count twice.

@@ -175,16 +175,16 @@ impl TableChanges {
         !histories.has_unstored() && self.uncommitted().is_empty()
     }
 
-    /// The members, each with whether it has an archive.
-    pub(crate) fn with_archives(&self, members: Arc<[Member]>) -> Arc<[Member]> {
-        if !self.config.preset.archives_partitions {
+    /// The members, each with whether it forbids a reload.
+    pub(crate) fn with_kept_rows(&self, members: Arc<[Member]>) -> Arc<[Member]> {
+        let histories = self.histories();
+        if !members.iter().any(|member| histories.forbids_reload(&member.name)) {
             return members;
         }
 
-        let histories = self.histories();
         members
             .iter()
-            .map(|member| Member { has_archive: histories.has_archive(&member.name), ..member.clone() })
+            .map(|member| Member { forbids_reload: histories.forbids_reload(&member.name), ..member.clone() })
             .collect()
     }
 

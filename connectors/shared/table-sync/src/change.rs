@@ -221,7 +221,7 @@ pub enum Unlogged {
     AttachedPartition,
     /// Some partitions have lost rows, as by a truncation.
     ShrunkPartition,
-    /// The table was replaced or was not captured for a while, and no truncation follows, because it has an archive.
+    /// The table was replaced or was not captured for a while, and no truncation follows, because its copies keep further rows.
     Rejoined,
     /// A change that the log does not have in a readable form.
     Skipped,

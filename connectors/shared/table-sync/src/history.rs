@@ -128,6 +128,9 @@ pub struct History {
     /// The [`Scan::position`] at which a partition was last found to be dropped.
     #[serde(skip_serializing_if = "is_default")]
     pub archived_at: u64,
+    /// The revision that has reported the rows of inheriting tables in its copies. A truncation ends that.
+    #[serde(rename = "levada_inherited", skip_serializing_if = "is_default")]
+    pub inherited_at: Option<Revision>,
     /// How a change log's events differ from the identity.
     #[serde(skip_serializing_if = "is_default")]
     pub written: Written,
@@ -160,13 +163,22 @@ impl History {
 
     /// What remains once no table has its name.
     pub(crate) fn ended(&self) -> Self {
-        let topic = self.topic.clone();
-        Self { topic, last_added: self.revision(), is_gone: true, has_archive: self.has_archive, ..Self::default() }
+        Self {
+            topic: self.topic.clone(),
+            last_added: self.revision(),
+            is_gone: true,
+            has_archive: self.has_archive,
+            inherited_at: self.inherited_at,
+            ..Self::default()
+        }
     }
 
     /// Records a change under the next revision.
     pub fn add(&mut self, change: Change, now_ms: i64) {
         self.last_added = now_ms.max(self.revision().saturating_add(1));
+        if change.subject == ChangeSubject::InheritedRows {
+            self.inherited_at = Some(self.last_added);
+        }
 
         let is_replaced = |old: &mut Change| log_repair::supersedes(&change, old);
         let replaced = self.changes.extract_if(.., is_replaced).last().map(|old| (old.revision, old.scope));
@@ -246,7 +258,7 @@ impl History {
         let mut omitted: Vec<_> = table.omissions.iter().take(NAMED_OMISSIONS).cloned().collect();
         omitted.extend((table.omissions.len() > NAMED_OMISSIONS).then(|| "further columns are omitted too".to_owned()));
         let deferrable = "its key is deferrable, so a statement that exchanges or shifts keys can lose rows in a copy; make the \
-                          key NOT ChangeSubject::DeferrableKey";
+                          key NOT DEFERRABLE";
         self.set_notice(ChangeSubject::Gone, None, now_ms);
         self.set_notice(ChangeSubject::OmittedColumns, (!omitted.is_empty()).then(|| omitted.join("; ")), now_ms);
         self.set_notice(ChangeSubject::DeferrableKey, table.is_key_deferrable.then(|| deferrable.to_owned()), now_ms);
@@ -376,9 +388,11 @@ impl Histories {
         self.tables.contains_key(name)
     }
 
-    /// Whether the consumers keep dropped partitions under this name. The source must then not reload it by itself.
-    pub fn has_archive(&self, name: &str) -> bool {
-        self.archives && self.tables.get(name).is_some_and(|history| history.has_archive)
+    /// Whether the source must not reload a table by itself, because its consumers keep rows that it lacks: those of
+    /// dropped partitions, or of inheriting tables (invariant 15).
+    pub fn forbids_reload(&self, name: &str) -> bool {
+        let keeps_rows = |history: &History| (self.archives && history.has_archive) || history.inherited_at.is_some();
+        self.tables.get(name).is_some_and(keeps_rows)
     }
 
     /// Records an event of the stream. Returns whether the catalog should be scanned soon.
@@ -679,7 +693,7 @@ impl Histories {
         let known = self.tables.get(name);
         let is_new = known.and_then(|known| known.identity.as_ref()).is_none_or(|before| before.id != table.id);
         let mut changes = match known {
-            _ if is_new && scan.reloads_new && !self.has_archive(name) => Vec::new(),
+            _ if is_new && scan.reloads_new && !self.forbids_reload(name) => Vec::new(),
             None => Vec::from_iter(self.has_baseline.then(|| self.arrival(table, scan))),
             Some(History { is_gone: true, .. }) => {
                 vec![Change::new(

@@ -33,6 +33,8 @@ pub struct TableRecord {
     pub has_key: bool,
     /// Whether its change logs keep the rows of dropped partitions as an archive.
     pub has_archive: bool,
+    /// See [`History::inherited_at`].
+    pub inherited_at: Option<Revision>,
     /// The log position of a mirror's last read, if the topic and `changes` account for all rows since.
     pub followed_since: Option<u64>,
     /// See `TableCopy::was_complete`.
@@ -65,7 +67,7 @@ impl TableRecord {
         let migrated = (history.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
         let has_key = history.has_key();
         let revision = history.revision();
-        let History { topic, is_gone, has_archive, changes, contents, .. } = history;
+        let History { topic, is_gone, has_archive, inherited_at, changes, contents, .. } = history;
         let empty = if let Contents::Empty(schemas) = contents { Some(schemas) } else { None };
         let copy = TableCopy::from_offset(offset.clone());
         let was_complete = copy.was_complete();
@@ -82,6 +84,7 @@ impl TableRecord {
             empty,
             has_key,
             has_archive,
+            inherited_at,
             followed_since,
             was_complete,
             has_deferred_change,

@@ -71,6 +71,12 @@ pub(super) fn plan(facts: &Facts, max_deletes: Option<u64>, tried: &[RepairItem]
         }
     }
 
+    // The health of a paused or stopped connector omits what is wrong with its tables (invariant 11).
+    if plan.manual.iter().all(|manual| manual.problem.level != Level::Cause) {
+        let suspended = facts.run_states.iter().filter(|(_, run)| run.is_suspended());
+        plan.manual.extend(suspended.map(|(connector, _)| wording::suspension(connector)));
+    }
+
     // An item for all tables of a sink sorts before those for single tables, and replaces them.
     plan.items = items.into_iter().collect();
     plan.items.dedup_by(|item, earlier| covers(earlier, item));

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     control::Health,
-    v1::{Problem, RepairEffectKind, RepairItem, RepairPlan},
+    v1::{Level, Problem, RepairEffectKind, RepairItem, RepairPlan},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Impact, Remedy, ResyncTables};
 use levada_monitor::{facts::RunState, health::CauseKind};
@@ -86,7 +86,7 @@ fn many_tables_are_one_operation_without_the_hazardous_one() {
 
 #[test]
 fn no_limit_accepts_a_hazard() {
-    for hazard in [Hazard::OtherServer, Hazard::Held, Hazard::Archive] {
+    for hazard in [Hazard::OtherServer, Hazard::Held, Hazard::Archive, Hazard::InheritedRows] {
         let mut facts = facts(&[resync("gap", "shop.t0", None)]);
         assert_eq!(tables_of(&plan(&facts, ALL, &[]).items), ["t0"]);
 
@@ -175,6 +175,18 @@ fn nothing_runs_or_is_awaited_while_a_connector_is_paused() {
         facts.run_states.insert("shop".to_owned(), RunState::Paused);
         rejection(&plan(&facts, None, &[]));
     }
+}
+
+#[test]
+fn a_paused_sink_needs_a_person_because_its_health_omits_its_tables() {
+    let mut facts = facts(&[]);
+    assert!(plan(&facts, None, &[]).manual.is_empty());
+
+    facts.run_states.insert("copy".to_owned(), RunState::Paused);
+    let problem = plan(&facts, None, &[]).manual.remove(0).problem;
+
+    assert_eq!(problem.level, Level::Cause);
+    assert_eq!(problem.action[0].command.as_deref(), Some("levada connectors resume copy"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The sentences of a repair's plan.
 
 use super::items::tables_of;
-use crate::v1::{RepairAction, RepairEffect, RepairEffectKind, RepairItem, Step};
+use crate::v1::{Explanation, Level, ManualProblem, RepairAction, RepairEffect, RepairEffectKind, RepairItem, Step};
 use levada_connector_api::Action;
 use levada_reconciler::Hazard;
 use std::collections::BTreeMap;
@@ -92,6 +92,25 @@ fn effect_line(RepairEffect { sink, kind }: &RepairEffect, max_deletes: Option<u
         (_, None) => "rows that the source lacks are deleted, up to 1 % of a table".to_owned(),
     };
     format!("  Sink {sink}: {effect}.")
+}
+
+/// The problem of a connector that is paused or stopped.
+pub(super) fn suspension(connector: &str) -> ManualProblem {
+    let resume = Step {
+        instruction: "Before you repair the pipeline, resume it with".to_owned(),
+        command: Some(Action::levada("connectors resume", &[connector], &[]).to_string()),
+        ..Step::default()
+    };
+
+    let problem = Explanation {
+        level: Level::Cause,
+        connectors: vec![connector.to_owned()],
+        summary: "it is paused or stopped".to_owned(),
+        consequence: "Its tables get no changes, and are not known to be right.".to_owned(),
+        action: vec![resume],
+        ..Explanation::default()
+    };
+    ManualProblem { problem, ..ManualProblem::default() }
 }
 
 /// The commands that run a plan's items, and the fixes that need a higher limit on deletes.

@@ -254,6 +254,55 @@ fn a_cautious_request_accepts_no_hazard_and_keeps_to_the_limit() {
     }
 }
 
+/// The hazard of the first table, and whether the worker repairs it by itself.
+fn hazard_and_repair(pipeline: &Pipeline) -> (Option<Hazard>, bool) {
+    let facts = crate::consumers::Consumers::of(pipeline).facts(&pipeline.records[0]);
+    (Hazard::of(pipeline, &facts), facts.assess().report.is_automatic)
+}
+
+#[test]
+fn inherited_rows_wait_for_a_user_until_each_copy_is_found_equal() {
+    // Their own report has been dismissed, and a later migration needs a repair.
+    let mut pipeline = changed(Preset::Changes, Certainty::Certain, ChangeSubject::Mixed);
+    pipeline.records[0].changes[0].log_repair = Some(LogRepair::Reload);
+    pipeline.records[0].inherited_at = Some(5);
+    assert_eq!(hazard_and_repair(&pipeline), (Some(Hazard::InheritedRows), false));
+
+    let name = pipeline.review_name(&pipeline.records[0]);
+    for sink in &mut pipeline.sinks {
+        sink.connector.reviews.extend([(name.clone(), Review::settled(5))]);
+    }
+    assert_eq!(hazard_and_repair(&pipeline), (None, true));
+}
+
+#[test]
+fn a_keyed_copy_has_the_hazards_of_a_change_log() {
+    let keyed = |subject| {
+        let mut pipeline = changed(Preset::None, Certainty::Likely, subject);
+        pipeline.source.connector.rows.truncates_before_snapshot = true;
+        pipeline
+    };
+    assert_eq!(hazard_and_repair(&keyed(ChangeSubject::Restored)).0, Some(Hazard::OtherServer));
+
+    let mut pipeline = keyed(ChangeSubject::InheritedRows);
+    pipeline.records[0].inherited_at = Some(10);
+    assert_eq!(hazard_and_repair(&pipeline).0, Some(Hazard::InheritedRows));
+}
+
+#[test]
+fn the_outdated_table_of_an_application_is_named_among_many_changed_ones() {
+    let table = |number: usize| ChangedTable {
+        table: format!("t{number}"),
+        causes: vec!["it happened".to_owned()],
+        outdates_application: number == 49,
+        ..ChangedTable::default()
+    };
+
+    let reports = ChangedTable::diagnostics(SOURCE, &(0..50).map(table).collect::<Vec<_>>());
+
+    assert_eq!(reports[0].table.as_deref(), Some("t49"));
+}
+
 #[test]
 fn a_topic_counts_as_deleted_only_if_later_positions_and_the_cluster_lack_it() {
     let mut pipeline = World::new(0, Preset::Changes).pipeline();

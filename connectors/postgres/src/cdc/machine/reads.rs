@@ -178,8 +178,8 @@ impl Reads {
 
     /// Takes the publication's members, if the source loads them.
     pub(super) fn members_listed(&mut self, capture: &mut Capture, present: &[Member], now: Now) {
-        // Only a user may give up an archive, so the worker gets a change instead.
-        for member in capture.ledger.members.spare_archives(present) {
+        // Only a user may give up those rows, so the worker gets a change instead.
+        for member in capture.ledger.members.spare_kept_rows(present) {
             capture.output.note(&member.id, StreamEvent::Unlogged(Unlogged::Rejoined));
             self.due.offset = Some(now.elapsed);
         }

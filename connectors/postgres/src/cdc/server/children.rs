@@ -60,7 +60,7 @@ impl<'a> Missing<'a> {
             let TableId { schema, name } = &child.id;
 
             // Whoever includes a hypertable means its rows, so only an exclude list leaves out its chunks.
-            if child.is_chunk() && !filters.redaction.excludes((schema, name)) {
+            if child.is_chunk && !filters.redaction.excludes((schema, name)) {
                 missing.has_chunks = true;
             } else if !filters.table_with_id(child.oid, schema, name) {
                 missing.excluded.push(&child.id);

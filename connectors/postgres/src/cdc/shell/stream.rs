@@ -198,7 +198,7 @@ impl Driver<'_> {
                 self.signal_file.forget().map_err(|error| crate::error::Error::Setup(error.to_string()))?;
             }
             Command::ListMembers => {
-                let members = self.around.settings.table_changes.with_archives(shared.members());
+                let members = self.around.settings.table_changes.with_kept_rows(shared.members());
                 return Ok(Some(Response::Members(members)));
             }
             Command::FindRecordLimit(topic) => {

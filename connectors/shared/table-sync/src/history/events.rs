@@ -33,7 +33,8 @@ impl History {
 
         // After a statement in a backlog, the requested repairs are still due.
         let ends_repairs = position.is_none() && self.written.truncate();
-        ends_archive || ends_repairs
+        let ends_inheritance = self.inherited_at.take().is_some();
+        ends_archive || ends_repairs || ends_inheritance
     }
 
     /// The changes that only the events since the last scan show, given the `table` of the next one.

@@ -125,6 +125,14 @@ fn only_a_user_removes_the_rows_of_children_that_an_earlier_release_has_read() {
         assert_eq!(log.source.changes("t"), ["likely inherited!"]);
         assert_eq!(log.repair(), None);
     }
+
+    // The table leaves its publication, and joins it again.
+    change_log(&mut log.source, false, observing(scan(&[])));
+    log.scan(table());
+    change_log(&mut log.source, false, |histories| assert!(histories.forbids_reload("t")));
+
+    log.stream(StreamEvent::Truncated { position: None });
+    assert_eq!(log.history().inherited_at, None);
 }
 
 #[test]

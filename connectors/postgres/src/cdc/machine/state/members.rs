@@ -19,15 +19,15 @@ pub(crate) struct Member {
     pub name: String,
     /// It changes when the table is renamed, replaced or published again, because its topic then lacks changes.
     pub token: u32,
-    /// Whether the consumers keep its dropped partitions, which a truncation would hide.
-    pub has_archive: bool,
+    /// Whether the consumers keep rows that it lacks, which a truncation would hide.
+    pub forbids_reload: bool,
 }
 
 impl Member {
     /// `entry` is the OID of the table's row in `pg_publication_rel`, or 0.
     pub(crate) fn new(oid: u32, id: &TableId, entry: u32) -> Self {
         let token = fingerprint::of_text(&format!("{oid} {entry} {id}")) as u32;
-        Self { oid, id: id.clone(), name: id.to_string(), token, has_archive: false }
+        Self { oid, id: id.clone(), name: id.to_string(), token, forbids_reload: false }
     }
 }
 
@@ -77,12 +77,12 @@ impl Members {
         present.iter().filter(|member| loads.contains_key(&member.oid)).map(|member| member.name.clone()).collect()
     }
 
-    /// Counts the members with an archive that have joined again as read, unless a user has requested them. Returns them.
-    pub(crate) fn spare_archives<'a>(&mut self, present: &'a [Member]) -> Vec<&'a Member> {
+    /// Counts the members that have joined again and forbid a reload as read, unless a user has requested them. Returns them.
+    pub(crate) fn spare_kept_rows<'a>(&mut self, present: &'a [Member]) -> Vec<&'a Member> {
         let Some(loaded) = &mut self.0 else { return Vec::new() };
 
-        let archived = present.iter().filter(|member| member.has_archive && !loaded.requested.contains(&member.name));
-        archived.filter(|member| loaded.members.insert(member.token)).collect()
+        let spared = present.iter().filter(|member| member.forbids_reload && !loaded.requested.contains(&member.name));
+        spared.filter(|member| loaded.members.insert(member.token)).collect()
     }
 
     /// Ends the loads of the members that have left, and gives the unread ones a new load. Returns the OIDs of both.
