@@ -48,3 +48,31 @@ def test_a_parent_is_complete_unless_its_children_cannot_be_captured(daemons: An
     assert counts(verify(node, EQUAL, "--table", "whole")) == {"whole": 1}
     [remedy] = reports("table_not_captured")["public.hyper"]["remedies"]
     assert remedy["fix"]["configure"]["set"] == [["table.exclude.list", r"public.unwanted,public\.hyper"]]
+
+
+def test_only_a_resynchronization_removes_the_rows_of_children_from_an_earlier_copy(daemons: Any, pg: Any) -> None:  # noqa: F811
+    def rows() -> Any:
+        return current_rows(node.directory / "lake/shop.public.parent", "id")
+
+    pg.sql("""
+        CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (PRIMARY KEY (id)) INHERITS (parent);
+        INSERT INTO parent VALUES (1); INSERT INTO child VALUES (2); CREATE PUBLICATION p FOR TABLE parent""")
+    node = daemons()
+    worker = connect.Connect(node.rest_url)
+    config = source(pg, **{"publication.name": "p", "slot.name": "s", "snapshot.new.tables": "reload", "skipped.operations": "none"})
+    plain = {key: value for key, value in config.items() if key != "preset"} | {"commit.interval.ms": "300"}
+    for name, own in [("shop", plain), ("lake", FILES | {"path": "lake"})]:
+        assert worker.create(name, own).status == 201
+    eventually(rows, [(1,), (2,)], worker)
+
+    # The preset leaves a gap in each table, which the worker repairs by itself only in the child.
+    assert worker.put("/connectors/shop/config", config).status == 200
+    eventually(lambda: len(problems(worker, "shop", "table_changed")), 1, worker)
+
+    rejected = cli(node, "repair", "shop", "--yes", "--max-deletes", "all")
+    assert rejected.returncode == 4, rejected
+    assert "would no longer return the rows of the tables that inherit" in rejected.stdout
+    assert rows() == [(1,), (2,)]
+
+    assert cli(node, "resync", "shop", "public.parent", "--yes").returncode == 0
+    eventually(rows, [(1,)], worker)

@@ -145,6 +145,11 @@ impl<'a> Consumers<'a> {
             ..TableFacts::default()
         };
 
+        // A repair may be due before the source has stored its first scan that omits those rows (invariant 15).
+        if record.is_read_with_children && self.pipeline.source.has_changes_preset {
+            facts.record.inherited_at = Some(Revision::MAX);
+        }
+
         for consumer in self.reading(record) {
             match consumer.sink.role {
                 Role::Keyed => facts.sinks.push(self.keyed(consumer, record)),

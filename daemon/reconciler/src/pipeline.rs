@@ -96,6 +96,8 @@ pub struct Source {
     pub prefix: Option<String>,
     /// Its `topic.delimiter`, if that is known.
     pub topic_delimiter: Option<String>,
+    /// Whether it has `preset=changes`.
+    pub has_changes_preset: bool,
     /// Whether it has transforms, which may route rows to other topics.
     pub has_transforms: bool,
     /// Whether its stored offsets have been read, so that all its tables are known.

@@ -35,6 +35,8 @@ pub struct TableRecord {
     pub has_archive: bool,
     /// See [`History::inherited_at`].
     pub inherited_at: Option<Revision>,
+    /// Whether its source read it with the tables that inherit from it at the last scan.
+    pub is_read_with_children: bool,
     /// The log position of a mirror's last read, if the topic and `changes` account for all rows since.
     pub followed_since: Option<u64>,
     /// See `TableCopy::was_complete`.
@@ -67,6 +69,7 @@ impl TableRecord {
         let migrated = (history.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
         let has_key = history.has_key();
         let revision = history.revision();
+        let is_read_with_children = history.identity.as_ref().is_some_and(|table| table.has_inherited_rows());
         let History { topic, is_gone, has_archive, inherited_at, changes, contents, .. } = history;
         let empty = if let Contents::Empty(schemas) = contents { Some(schemas) } else { None };
         let copy = TableCopy::from_offset(offset.clone());
@@ -85,6 +88,7 @@ impl TableRecord {
             has_key,
             has_archive,
             inherited_at,
+            is_read_with_children,
             followed_since,
             was_complete,
             has_deferred_change,

@@ -125,6 +125,7 @@ fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
 
     Source {
         prefix,
+        has_changes_preset: profile.is_some_and(|profile| profile.has_preset(preset::PresetKind::Changes)),
         topic_delimiter: delimiter.filter(|delimiter| !host.has_placeholder(delimiter)),
         has_transforms: !levada_transforms::aliases(&config, "transforms").is_empty(),
         is_loaded: host.offsets().tables.is_loaded(name),
