@@ -7,7 +7,7 @@ use crate::{
     members::Members,
     status,
 };
-use levada_monitor::facts::RunState;
+use levada_monitor::{facts::RunState, health::HealthState};
 use levada_reconciler::{ResyncRequest, ResyncTable};
 use std::collections::BTreeMap;
 
@@ -20,6 +20,13 @@ pub(super) struct Facts {
     pub run_states: BTreeMap<String, RunState>,
     /// An error if the source cannot resynchronize tables at present.
     pub tables: Result<Tables>,
+}
+
+impl Facts {
+    /// Whether a connector runs but makes no progress, which a slow target causes as well as a broken one.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.healths.iter().any(|health| health.state == HealthState::Stalled)
+    }
 }
 
 /// The tables of a source.
