@@ -4,6 +4,7 @@ use super::{
     facts,
     items::next_batch,
     operations::{self, Outcome},
+    patience::Patience,
     plan::plan,
     wording,
 };
@@ -37,7 +38,8 @@ pub fn start(cx: Context, name: String, request: RepairRequest) -> Pending<'stat
 
         let report = PipelineRepair { id: format!("{:016x}", SystemRng.next_u64()), ..PipelineRepair::default() };
         let run = cx.state.repairs.add(&members.source_name(), report.clone())?;
-        let driver = Driver { cx, name, request, run: Arc::clone(&run), tried: Vec::new() };
+        let driver =
+            Driver { cx, name, request, run: Arc::clone(&run), tried: Vec::new(), patience: Patience::default() };
 
         tokio::spawn(async move {
             let outcome = uninterrupted(Box::pin(driver.drive())).await;
@@ -69,6 +71,7 @@ struct Driver {
     run: Arc<Run>,
     /// Each item runs at most once.
     tried: Vec<RepairItem>,
+    patience: Patience,
 }
 
 impl Driver {
@@ -98,17 +101,26 @@ impl Driver {
 
         loop {
             let members = Members::find(&self.cx, &self.name)?;
-            let plan = plan(&facts::gather(&self.cx, &members).await, max_deletes, &self.tried);
+            let facts = facts::gather(&self.cx, &members).await;
+            let plan = plan(&facts, max_deletes, &self.tried);
             let batch = next_batch(&plan.items, self.request.confirmed.as_deref(), &self.tried);
 
             let is_repairing = !plan.awaited.is_empty();
             let has_failed_fix = plan.manual.iter().any(|one| one.is_tried);
             self.run.report.lock().plan = plan;
 
+            if is_repairing || !batch.is_empty() {
+                self.patience.note_work();
+            }
+            let awaits_stall = self.patience.waits(facts.is_stalled(), Instant::now());
+
             if batch.is_empty() {
                 if has_failed_fix && succeeded_at.is_some_and(|at| at.elapsed() < REPORT_DELAY) {
                     time::sleep(POLL).await;
                     continue;
+                }
+                if awaits_stall && !has_failed_fix {
+                    return Ok(Some("A connector makes no progress at present".to_owned()));
                 }
                 return Ok(is_repairing.then(|| "The worker is repairing tables by itself".to_owned()));
             }

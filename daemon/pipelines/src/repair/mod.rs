@@ -13,6 +13,7 @@ mod driver;
 mod facts;
 mod items;
 mod operations;
+mod patience;
 mod plan;
 mod restart;
 #[cfg(test)]
