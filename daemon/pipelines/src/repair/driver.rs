@@ -4,8 +4,8 @@ use super::{
     facts,
     items::next_batch,
     operations::{self, Outcome},
-    patience::Patience,
     plan::plan,
+    stall_timeout::StallTimeout,
     wording,
 };
 use crate::{
@@ -38,8 +38,14 @@ pub fn start(cx: Context, name: String, request: RepairRequest) -> Pending<'stat
 
         let report = PipelineRepair { id: format!("{:016x}", SystemRng.next_u64()), ..PipelineRepair::default() };
         let run = cx.state.repairs.add(&members.source_name(), report.clone())?;
-        let driver =
-            Driver { cx, name, request, run: Arc::clone(&run), tried: Vec::new(), patience: Patience::default() };
+        let driver = Driver {
+            cx,
+            name,
+            request,
+            run: Arc::clone(&run),
+            tried: Vec::new(),
+            stall_timeout: StallTimeout::default(),
+        };
 
         tokio::spawn(async move {
             let outcome = uninterrupted(Box::pin(driver.drive())).await;
@@ -71,7 +77,7 @@ struct Driver {
     run: Arc<Run>,
     /// Each item runs at most once.
     tried: Vec<RepairItem>,
-    patience: Patience,
+    stall_timeout: StallTimeout,
 }
 
 impl Driver {
@@ -110,9 +116,9 @@ impl Driver {
             self.run.report.lock().plan = plan;
 
             if is_repairing || !batch.is_empty() {
-                self.patience.note_work();
+                self.stall_timeout.note_work();
             }
-            let awaits_stall = self.patience.waits(facts.is_stalled(), Instant::now());
+            let awaits_stall = self.stall_timeout.waits(facts.is_stalled(), Instant::now());
 
             if batch.is_empty() {
                 if has_failed_fix && succeeded_at.is_some_and(|at| at.elapsed() < REPORT_DELAY) {

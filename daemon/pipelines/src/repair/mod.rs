@@ -13,9 +13,9 @@ mod driver;
 mod facts;
 mod items;
 mod operations;
-mod patience;
 mod plan;
 mod restart;
+mod stall_timeout;
 #[cfg(test)]
 mod tests;
 mod wording;

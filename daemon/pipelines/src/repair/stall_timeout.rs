@@ -7,12 +7,12 @@ use levada_env::{Instant, time::Duration};
 const MAX_STALL: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
-pub(super) struct Patience {
+pub(super) struct StallTimeout {
     has_seen_work: bool,
     stalled_since: Option<Instant>,
 }
 
-impl Patience {
+impl StallTimeout {
     /// Notes that the repair or the worker is correcting tables. Without that, a stall has another cause.
     pub(super) fn note_work(&mut self) {
         self.has_seen_work = true;
@@ -35,14 +35,14 @@ mod tests {
     #[test]
     fn only_a_short_stall_after_some_work_is_awaited() {
         let start = Instant::now();
-        let mut patience = Patience::default();
-        assert!(!patience.waits(true, start));
+        let mut stall_timeout = StallTimeout::default();
+        assert!(!stall_timeout.waits(true, start));
 
-        patience.note_work();
-        assert!(patience.waits(true, start));
-        assert!(!patience.waits(true, start + MAX_STALL));
+        stall_timeout.note_work();
+        assert!(stall_timeout.waits(true, start));
+        assert!(!stall_timeout.waits(true, start + MAX_STALL));
 
-        assert!(!patience.waits(false, start + MAX_STALL));
-        assert!(patience.waits(true, start + MAX_STALL));
+        assert!(!stall_timeout.waits(false, start + MAX_STALL));
+        assert!(stall_timeout.waits(true, start + MAX_STALL));
     }
 }
