@@ -25,7 +25,7 @@ const AWAITING_RESUMPTION: &str = "awaiting_resumption";
 
 /// The kinds of report that the source's rows alone end. Other kinds offer the same fixes, but only after a person has
 /// changed something or accepted a loss, as for a withheld column or a missing file. So a new kind is not run.
-const ENDED_BY_ROWS: [&str; 8] = [
+pub(super) const ENDED_BY_ROWS: [&str; 8] = [
     "application_incomplete",
     AWAITING_RESUMPTION,
     "copy_in_doubt",

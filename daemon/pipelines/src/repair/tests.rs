@@ -3,7 +3,7 @@
 use super::{
     facts::{Facts, Tables},
     items::{next_batch, tables_of},
-    plan::plan,
+    plan::{ENDED_BY_ROWS, plan},
 };
 use crate::{
     control::Health,
@@ -231,4 +231,14 @@ fn a_changed_plan_runs_only_what_was_confirmed() {
     assert_eq!(next(&all, &one), ["t0"]);
     assert_eq!(next(&one, &all), ["t0"]);
     assert_eq!(next_batch(&all, Some(&one), &one), []);
+}
+
+#[test]
+fn the_kinds_that_a_repair_runs_are_in_the_catalogue() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/findings.md");
+    let reference = std::fs::read_to_string(path).unwrap();
+
+    for name in ENDED_BY_ROWS {
+        assert!(reference.contains(&format!("\n#### `{name}`\n")), "{name}");
+    }
 }
