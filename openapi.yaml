@@ -3164,23 +3164,24 @@ components:
     Explanations:
       type: array
       description: The reports grouped by their origin, the most urgent first. Each report is in one group
-      items:
-        type: object
-        required: [level, connectors, summary, details, consequence, action, alternatives, reports]
-        properties:
-          level: {enum: [cause, risk, note]}
-          connectors: {type: array, items: {type: string}, description: The first one knows the cause}
-          summary: {type: string, description: What has happened}
-          details: {type: array, items: {type: string}, description: The same for further tables and tasks}
-          consequence: {type: string, description: What it means for the data}
-          action: {$ref: "#/components/schemas/Steps"}
-          combined_action:
-            $ref: "#/components/schemas/Steps"
-            description: The same action with one command for several tables or sinks, if it has such a form
-          alternatives: {type: array, items: {$ref: "#/components/schemas/Steps"}}
-          reports:
-            type: array
-            items: {type: object, properties: {connector: {type: string}, id: {type: string}, message: {type: string}}}
+      items: {$ref: "#/components/schemas/Explanation"}
+    Explanation:
+      type: object
+      required: [level, connectors, summary, details, consequence, action, alternatives, reports]
+      properties:
+        level: {enum: [cause, risk, note]}
+        connectors: {type: array, items: {type: string}, description: The first one knows the cause}
+        summary: {type: string, description: What has happened}
+        details: {type: array, items: {type: string}, description: The same for further tables and tasks}
+        consequence: {type: string, description: What it means for the data}
+        action: {$ref: "#/components/schemas/Steps"}
+        combined_action:
+          $ref: "#/components/schemas/Steps"
+          description: The same action with one command for several tables or sinks, if it has such a form
+        alternatives: {type: array, items: {$ref: "#/components/schemas/Steps"}}
+        reports:
+          type: array
+          items: {type: object, properties: {connector: {type: string}, id: {type: string}, message: {type: string}}}
     Steps:
       type: array
       items:
@@ -3508,7 +3509,7 @@ components:
               items:
                 type: object
                 properties:
-                  problem: {$ref: "#/components/schemas/Explanations/items"}
+                  problem: {$ref: "#/components/schemas/Explanation"}
                   reasons: {type: array, items: {type: string}, description: Why a repair does not run its commands}
                   is_tried: {type: boolean, description: This repair has run a fix for it}
             advice: {$ref: "#/components/schemas/Steps"}
