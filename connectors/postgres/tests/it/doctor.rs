@@ -151,13 +151,12 @@ fn everything_missing_is_found_at_once_and_fixed_by_the_sql() {
     run.stop();
     // The SQL in the messages fixes the problems.
     for (_, text) in &found {
-        let sql = text.split_once("run: ").or_else(|| text.split_once("run as superuser: "));
-        let sql = sql.or_else(|| text.split_once("run as their owner: ")).unwrap().1;
         if text.contains("max_replication_slots") {
-            assert!(text.contains("(old)"), "{text}");
+            assert!(text.contains("(old)") && text.contains("and then restart the server: ALTER SYSTEM"), "{text}");
             server.sql("SELECT pg_drop_replication_slot('old')");
         } else {
-            server.sql(sql);
+            let sql = text.split_once("run: ").or_else(|| text.split_once("run as superuser: "));
+            server.sql(sql.or_else(|| text.split_once("run as their owner: ")).unwrap().1);
         }
     }
     assert_eq!(server.validate(&lowly), []);
