@@ -58,6 +58,11 @@ impl RunState {
         }
     }
 
+    /// Whether it starts or works. A stalled one does neither.
+    pub fn is_active(self) -> bool {
+        matches!(self, Self::Starting | Self::Working)
+    }
+
     /// Whether a user has paused or stopped it, so that no progress is expected.
     pub fn is_suspended(self) -> bool {
         matches!(self, Self::Paused | Self::Stopped)

@@ -224,7 +224,7 @@ async fn source_facts(cx: &Context, source: &str, reads: &mut Reads) -> SourceFa
 
 fn is_running(cx: &Context, connector: &str) -> bool {
     let view = cx.herder.view();
-    view.contains(connector) && matches!(cx.monitor.facts(connector).run, RunState::Starting | RunState::Working)
+    view.contains(connector) && cx.monitor.facts(connector).run.is_active()
 }
 
 /// Whether some of these connectors are paused, and the others run.

@@ -112,7 +112,7 @@ async fn publish(monitor: &Monitor, sink: &str, bus: &dyn Bus, consumer: &Consum
         view.reports.end(whole);
     }
 
-    let is_running = matches!(facts.run, RunState::Working | RunState::Starting);
+    let is_running = facts.run.is_active();
     let may_buffer = is_running && !stops_tables;
     let now_ms = view.events.clock.wall_ms();
     found.standstills =

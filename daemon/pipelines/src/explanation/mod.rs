@@ -13,4 +13,5 @@ mod tests;
 mod wording;
 
 pub use assembly::explain;
+pub(crate) use report::AWAITING_RESUMPTION;
 pub use report::ConnectorReports;

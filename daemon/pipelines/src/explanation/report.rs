@@ -9,7 +9,7 @@ use levada_table_sync::kinds::{RESYNCHRONIZING, TABLE_INCOMPLETE};
 // The crates that declare these kinds do not export them. A kind's name never changes.
 pub(super) const APPLICATION_LATE: &str = "application_late";
 pub(super) const APPLICATION_STOPPED: &str = "application_stopped";
-pub(super) const AWAITING_RESUMPTION: &str = "awaiting_resumption";
+pub(crate) const AWAITING_RESUMPTION: &str = "awaiting_resumption";
 pub(super) const CONVERTER_MISMATCH: &str = "converter_mismatch";
 pub(super) const EARLIER_ROWS: &str = "earlier_rows";
 pub(super) const FILE_WAITS: &str = "file_waits";

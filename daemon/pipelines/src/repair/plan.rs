@@ -9,19 +9,16 @@ use super::{
 };
 use crate::{
     control::Health,
-    explanation::explain,
+    explanation::{AWAITING_RESUMPTION, explain},
     v1::{
         Explanation, Level, ManualProblem, Operation, RepairAction, RepairEffect, RepairEffectKind, RepairItem,
         RepairPlan, RepairedConnector, ReportSummary,
     },
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, ResyncTables};
-use levada_monitor::facts::RunState;
 use levada_reconciler::{Hazard, ResyncTable};
 use levada_table_sync::kinds::{NEEDS_RESYNC, RESYNCHRONIZING, TABLE_INCOMPLETE};
 use std::collections::BTreeSet;
-
-const AWAITING_RESUMPTION: &str = "awaiting_resumption";
 
 /// The kinds of report that the source's rows alone end. Other kinds offer the same fixes, but only after a person has
 /// changed something or accepted a loss, as for a withheld column or a missing file. So a new kind is not run.
@@ -114,7 +111,7 @@ impl Planner<'_> {
 
     fn check_running(&self, connector: &str) -> Result<(), Obstacle> {
         match self.facts.run_states.get(connector) {
-            Some(RunState::Starting | RunState::Working) => Ok(()),
+            Some(run) if run.is_active() => Ok(()),
             Some(_) => Err(Obstacle::Halted(connector.to_owned())),
             None => Err(Obstacle::OtherPipeline(connector.to_owned())),
         }

@@ -9,7 +9,6 @@ use levada_env::{
     Instant,
     time::{self, Duration},
 };
-use levada_monitor::facts::RunState;
 
 /// How long the reports of a restarted sink may still be those of its earlier tasks, or lack a repeated stop.
 const SETTLING: Duration = Duration::from_secs(20);
@@ -65,7 +64,7 @@ pub(super) async fn run(cx: &Context, sink: &str, topics: Vec<String>) -> Outcom
         let health = status::health(cx, sink).await;
         let reports = health.problems.iter().map(|problem| &problem.diagnostic);
         let stops: Vec<_> = reports.filter(|report| report.kind == DiagnosticKind::TABLE_STOPPED).collect();
-        let is_running = matches!(cx.monitor.facts(sink).run, RunState::Starting | RunState::Working);
+        let is_running = cx.monitor.facts(sink).run.is_active();
 
         open.retain(|(before, topic)| {
             let signs = Signs {
