@@ -66,7 +66,7 @@ pub(crate) struct Position {
     pub progress: Option<Progress>,
     /// The upcoming changes that the snapshot already contains.
     pub covered: Option<Covered>,
-    /// With `consistency=transaction`, the position up to which a snapshot's rows can be ahead of the stream.
+    /// The position up to which a snapshot's rows can be ahead of the stream.
     pub read_until: Option<u64>,
     /// How far an incremental snapshot has come.
     pub incremental: Option<Incremental>,

@@ -191,7 +191,10 @@ impl Snapshot {
     /// Receives the snapshot's xmin, which is the oldest transaction that may still be running for it.
     pub(crate) fn locked(&mut self, capture: &Capture, xmin: u64, now: Now) -> SnapshotCommand {
         self.xmin = xmin;
-        if capture.config.preset.marks_boundaries() {
+
+        // A change log can get `consistency=transaction` while its stream is still behind this snapshot.
+        let preset = &capture.config.preset;
+        if preset.is_changes() || preset.marks_boundaries() {
             SnapshotCommand::ReadLogEnd
         } else {
             self.plan_next(capture, now)

@@ -89,3 +89,20 @@ fn no_boundary_is_marked_while_a_blocking_snapshot_is_ahead_of_the_stream() {
         assert_eq!(check(&mut world, 9), 3);
     }
 }
+
+#[test]
+fn a_key_that_is_added_behind_a_blocking_snapshot_waits_for_the_stream() {
+    let mut world = World::new(&[&CHANGES[..], &[ONE_BY_ONE, ("signal.poll.interval.ms", "100")]].concat());
+    world.server.fill(A, 9);
+    world.server.fill(B, 1);
+    for _ in 0..5 {
+        world.settle();
+    }
+
+    world.server.request_snapshot("blocking", "a");
+    (1..=3).for_each(|value| write_both(&mut world, value));
+    assert!(world.take(9).contains(&"r a 1=3".to_owned()));
+    world.restart_with(&[&CHANGES[..], &[CONSISTENCY, ONE_BY_ONE]].concat());
+
+    assert_eq!(check(&mut world, 9), 3);
+}
