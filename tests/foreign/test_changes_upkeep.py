@@ -123,7 +123,9 @@ def test_the_rows_of_dropped_and_truncated_partitions_are_deleted(daemons, datab
     create_partitioned(database)
     pipe = started(daemons, database)
 
+    # A partition that is attached during the repair would have the whole table read again.
     remove(database, "DROP", "p0")
+    wait_until_complete(pipe)
     attach(database)
     wait_until_complete(pipe)
     assert ids(pipe) == list(range(10, 32))
