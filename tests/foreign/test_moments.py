@@ -394,6 +394,41 @@ def test_a_table_whose_topic_is_gone_fails_instead_of_being_empty(daemons: Any, 
     assert (count("checking"), count("savings")) == (ACCOUNTS, ACCOUNTS)
 
 
+@pytest.mark.parametrize("database", ["postgres"], indirect=True)
+@pytest.mark.parametrize("kind", ["lake", pytest.param("history", marks=SLOW), pytest.param("current", marks=SLOW)])
+def test_changes_that_a_user_skips_never_show_in_a_moment(daemons: Any, database: Any, kind: str) -> None:  # noqa: F811
+    def run(*words: str) -> None:
+        done = cli(node, *words)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    def clock() -> int | None:
+        if cli(node, "freshness", kind, "--moment").returncode != 0:
+            return None
+        script = rest.get(f"/v1/connectors/{kind}/sql?as_of=complete").body["sql"]
+        return duckdb_query(warehouse, "", f"{script} SELECT amount FROM clock")["amount"][0].as_py()
+
+    bank, node = Bank(database, SEED), daemons()
+    rest = connect.Connect(node.rest_url)
+    warehouse = Warehouse(str(node.directory / kind))
+    sinks = {"lake": FILES | {"path": "lake"}, "history": iceberg_sink(warehouse), "current": iceberg_sink(warehouse) | UPSERT}
+    assert rest.create("shop", source(database, consistency="transaction")).status == 201
+    assert rest.create(kind, sinks[kind]).status == 201
+    run("freshness", kind, "--moment", "--wait", "100s")
+
+    run("connectors", "stop", kind, "--wait")
+    bank.commit(1, 1, 1)
+    reset = ["groups", "reset", f"connect-{kind}", "--to", "latest", "-o", "json"]
+    levada.wait_for(lambda: any(it["after"] > (it["before"] or 0) + 1 for it in json.loads(cli(node, *reset, "--dry-run").stdout)), 60, "lag")
+    run(*reset)
+    assert clock() is None
+
+    # The tables stay idle, so only the sink's own check can have them repaired.
+    run("connectors", "resume", kind)
+    levada.wait_for(lambda: "may lack changes" in cli(node, "why", "--all").stdout, 120, lambda: cli(node, "why", "--all").stdout)
+    run("freshness", kind, "--moment", "--wait", "100s")
+    assert clock() == 3
+
+
 SPARK = """import json, sys
 from pyspark.sql import SparkSession
 spark = SparkSession.builder.master("local[1]").config(map={

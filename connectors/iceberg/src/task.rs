@@ -88,10 +88,10 @@ impl Running {
         }
 
         // The history of an idle table may have been dropped or restored, or be in another warehouse. It may also have
-        // the records that have expired before this sink began.
+        // the records that have expired before this sink began, or lack those that a user has made it skip.
         let topic = &added.partition.topic;
         if self.services.settings.knows_histories
-            && self.assignment.get(slot).is_some_and(|owned| owned.is_trimmed || !owned.table_offsets.is_empty())
+            && self.assignment.get(slot).is_some_and(|owned| owned.is_trimmed || owned.start.is_some())
             && let Ok(table) = TableSink::history(topic, topic, &self.services)
         {
             self.tables.entry(Arc::clone(topic)).or_insert_with(|| Lane::new(table)).needs_check = true;

@@ -4,7 +4,7 @@ use crate::{
     consumers::Consumers,
     freshness::{CopyCondition, CopySample, Freshness, Sample, SinkPosition},
     moment::{OutOfStep, Roster, Standing, TopicState},
-    pipeline::{Pipeline, Role, Sink},
+    pipeline::{Halt, Pipeline, Role, Sink},
     report::Report,
     table_index::{TableIndex, usual_topic},
 };
@@ -155,6 +155,8 @@ struct Faults<'a> {
     by_table: BTreeMap<&'a str, Vec<&'a Report>>,
     /// A list that may be cut proves nothing about the tables that it lacks.
     is_partial: bool,
+    /// Whether the sink has left its group, so that a user may have moved its offsets past unwritten records.
+    has_left_group: bool,
 }
 
 impl<'a> Faults<'a> {
@@ -164,6 +166,7 @@ impl<'a> Faults<'a> {
         Self {
             by_table: index.assign(source.faults.iter().chain(&sink.connector.faults)),
             is_partial: source.may_omit_faults || sink.connector.may_omit_faults,
+            has_left_group: matches!(sink.connector.halt, Some(Halt::Stopped | Halt::Failed)),
         }
     }
 
@@ -173,7 +176,7 @@ impl<'a> Faults<'a> {
 
     /// The standing of a copy, with what the reports add to its sample.
     fn standing(&self, copy: &CopySample) -> Standing {
-        let doubt = if self.has(&copy.table, Report::is_stop) {
+        let doubt = if self.has_left_group || self.has(&copy.table, Report::is_stop) {
             Some(OutOfStep::Stopped)
         } else if copy.standing.doubt.is_some() {
             copy.standing.doubt

@@ -258,6 +258,32 @@ fn a_reset_of_the_offsets_writes_the_files_again() {
 }
 
 #[test]
+fn an_offset_that_is_set_past_changes_is_reported_without_a_record() {
+    for written in [0, 4] {
+        let mut lake = Lake::new();
+        if written > 0 {
+            lake.write(0..written);
+        }
+
+        lake.group.insert(partitions()[0].clone(), (written + 2, String::new()));
+        let run = lake.start();
+        let report = eventually(|| run.context.diagnostics().pop());
+        run.stop();
+
+        assert!(report.message.contains("set past changes"), "{report}");
+    }
+}
+
+#[test]
+fn skipping_one_record_leaves_no_gap() {
+    let mut lake = Lake::new();
+    lake.write(0..4);
+
+    lake.group.insert(partitions()[0].clone(), (5, String::new()));
+    assert_eq!(lake.write(5..9), Vec::<String>::new());
+}
+
+#[test]
 fn a_recreated_topic_gets_larger_offsets_and_is_reported_until_its_truncation() {
     let mut lake = Lake::new();
     lake.set("flush.size", "1");

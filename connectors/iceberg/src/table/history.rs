@@ -17,6 +17,7 @@ use levada_connector_api::{
     block::ValueRef,
     cluster::{ACCEPT_KEY, with_empty_start},
 };
+use levada_connector_support::skips_changes;
 use levada_iceberg::{DataFile, Snapshot, TableMetadata, catalog::TableIdent};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -28,6 +29,8 @@ pub(super) enum Loss {
     LateStart { was_empty: bool },
     #[error("some changes had expired when this sink took it over")]
     Expired,
+    #[error("the sink's offset was set to {0}, past changes that it had not written")]
+    Skipped(i64),
     #[error("its topic was recreated, or its offsets were changed")]
     Discontinuity,
     #[error("the cluster was restored, so the source may send some changes again")]
@@ -132,6 +135,8 @@ impl History {
             self.unreported = Some(Loss::Restore);
         } else if is_first && offset > 0 && (owned.is_trimmed || owned.start > Some(0)) {
             self.unreported = Some(Loss::LateStart { was_empty: self.was_empty });
+        } else if let Some(loss) = self.skipped(stored, owned) {
+            self.unreported = Some(loss);
         } else if self.read_end_offset(stored, owned).is_some_and(|end| owned.late_start() > Some(end)) {
             self.unreported = Some(Loss::Expired);
         }
@@ -148,6 +153,18 @@ impl History {
         let next = stored.get(&owned.partition)?.next;
         let numbering = stored.numbering.filter(|numbering| numbering.base.saturating_add(next) == numbering.end);
         Some(next.saturating_add(numbering.map_or(0, |numbering| numbering.trailing)))
+    }
+
+    /// The loss of a table whose offset a user has moved forward. Only the numbering still says where its changes end.
+    pub(super) fn skipped(&self, stored: &Offsets, owned: &Owned) -> Option<Loss> {
+        let start = owned.start.filter(|_| owned.table_offsets.is_empty())?;
+        if stored.origin.as_ref() != Some(&self.origin) || stored.get(&owned.partition).is_none() {
+            return None;
+        }
+
+        let Numbering { base, end, trailing } = stored.numbering?;
+        let written = end.saturating_sub(base).saturating_add(trailing);
+        skips_changes(written, start).then_some(Loss::Skipped(start))
     }
 
     /// The numbering after a commit that ends with the record at `last_offset`.
@@ -196,10 +213,13 @@ impl History {
 
     pub(super) fn gap(&self, loss: &Loss, table: &TableIdent) -> Diagnostic {
         let text = format!("table {table} does not give all current rows, because {loss}");
-        Diagnostic::degraded(text)
-            .with_kind(DiagnosticKind::GAP)
-            .with_topic(&*self.topic)
-            .with_occurrence(super::now_ms().to_string())
+
+        // Both the check of an idle table and its next change find a skip.
+        let occurrence = match loss {
+            Loss::Skipped(offset) => format!("skipped to {offset}"),
+            _ => super::now_ms().to_string(),
+        };
+        Diagnostic::degraded(text).with_kind(DiagnosticKind::GAP).with_topic(&*self.topic).with_occurrence(occurrence)
     }
 }
 

@@ -104,16 +104,26 @@ impl TableSink {
         Self { history_of: Some(Arc::clone(topic)), ..Self::of(ident, services) }
     }
 
-    /// Loads a history that the connector has written before, and reports it if it is gone.
+    /// Loads a history that the connector has written before, and reports it if it is gone or has skipped changes.
     pub(crate) fn check_history(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
         let Some(topic) = self.history_of.clone() else { return Ok(()) };
         let partitions = assignment.of_topic(Some(&topic));
-        let Some(start) = partitions.iter().find_map(|(_, owned)| owned.start) else { return Ok(()) };
+        let Some((owned, start)) = partitions.iter().find_map(|(_, owned)| Some((owned, owned.start?))) else {
+            return Ok(());
+        };
 
         self.load(services, assignment)?;
 
+        if let Some(target) = &self.target
+            && let Some(history) = &target.history
+            && let Some(loss) = history.skipped(&target.offsets, owned)
+        {
+            self.findings.insert("history", history.gap(&loss, &self.ident));
+        }
+
         // Users drop the old table of a rename, and nothing could fill it again.
-        if !self.exists() && !self.has_gone_source(services) {
+        let was_written = owned.is_trimmed || !owned.table_offsets.is_empty();
+        if was_written && !self.exists() && !self.has_gone_source(services) {
             let text = format!("table {} does not exist, although the sink has written its topic before", self.ident);
             // A restart finds the same gap, and must not undo its dismissal.
             let report = gap(Diagnostic::degraded(text)).with_occurrence(format!("missing at {start}"));

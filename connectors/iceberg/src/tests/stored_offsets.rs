@@ -217,6 +217,32 @@ fn a_reset_leaves_the_histories_of_other_sinks_alone() {
 }
 
 #[test]
+fn an_idle_history_reports_an_offset_that_is_set_past_more_than_one_record() {
+    for is_altered_by_worker in [false, true] {
+        for offset in [2, 3, 4] {
+            let warehouse = Warehouse::new();
+            write(&warehouse, 0..2);
+            if is_altered_by_worker {
+                alter(&warehouse, &keys(&[]), &set(TOPIC, offset));
+            }
+
+            let mut group = GroupOffsets::from([(partition(0), (offset, String::new()))]);
+            let mut run = warehouse.task(&keys(&[]));
+            run.context.set_topic_id("id");
+            run.open(&[partition(0)], &[partition(0)], &group).unwrap();
+            run.commit(&mut group).unwrap();
+
+            let reports = run.context.diagnostics();
+            assert_eq!(
+                reports.iter().any(|report| report.message.contains("past changes")),
+                offset == 4,
+                "{reports:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn only_a_sink_that_has_written_a_history_continues_it_from_a_recreated_topic() {
     let warehouse = Warehouse::new();
     write_topic(&warehouse, TOPIC, "old", 0..2);

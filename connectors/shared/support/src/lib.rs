@@ -11,6 +11,7 @@ pub mod plain_event;
 pub mod plain_json;
 pub mod preview;
 pub mod problems;
+mod skip;
 mod spill_directory;
 mod storage;
 pub mod table;
@@ -18,6 +19,7 @@ mod typing_rule;
 pub mod wrapped_list;
 mod zone;
 
+pub use skip::skips_changes;
 pub use spill_directory::{nameless_file, spill_directory, use_data_directory};
 pub use storage::identify_storage;
 pub use typing_rule::TypingRule;

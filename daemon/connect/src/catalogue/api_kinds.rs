@@ -20,7 +20,7 @@ levada_connector_api::declare_kinds! {
     /// were read. Write the rows again with `levada verify --repair` or `levada resync`, as the report says.
     DiagnosticKind::GAP, AtRefill;
 
-    /// The files of a sink with `preset=changes` may lack rows of a table, because the sink began after some of its
+    /// The files of a sink with `preset=changes` may lack rows of a table, because the sink has left out some of its
     /// changes, or because the topic or the folder was replaced. The worker usually [has the table read
     /// again](table-changes.md#repairs-of-change-logs). Otherwise, run the `levada resync` command in the report.
     DiagnosticKind::INCOMPLETE_FILES, AtRefill;

@@ -15,6 +15,7 @@ pub(super) enum Incomplete {
     RecreatedTopic,
     NewTarget,
     Restored,
+    Skipped,
     #[serde(other)]
     UnknownEnd,
 }

@@ -16,6 +16,7 @@ use crate::{
     },
 };
 use levada_connector_api::{Diagnostic, Result, TopicPartition, cluster::Cluster};
+use levada_connector_support::skips_changes;
 use std::sync::{Arc, Mutex};
 
 /// What all partitions of a task have in common.
@@ -98,7 +99,8 @@ impl Admission {
         if let Some(folders) = &self.sink.folders {
             let stored = permitted(folders.read(catalog, &self.place), found)?.unwrap_or(StoredRecord::Removed);
             let own = self.own_record(folders.location(&catalog.root()));
-            let facts = Facts { own: &own, start: self.start(catalog, end.as_ref(), found)?, stored: &stored };
+            let start = self.start(catalog, &stored, end.as_ref(), found)?;
+            let facts = Facts { own: &own, start, stored: &stored };
 
             let mut next = match facts.decide() {
                 Ok(next) => next,
@@ -191,10 +193,26 @@ impl Admission {
             && self.committed.is_some_and(|offset| offset < end.published.end_offset().min(end.repeatable_from))
     }
 
-    fn start(&self, catalog: &dyn Catalog, end: Option<&End>, found: &mut Vec<Diagnostic>) -> Result<Start<'_>> {
+    fn start(
+        &self,
+        catalog: &dyn Catalog,
+        stored: &StoredRecord<TargetRecord>,
+        end: Option<&End>,
+        found: &mut Vec<Diagnostic>,
+    ) -> Result<Start<'_>> {
         let Some(stamp) = &self.stamp else {
-            let has_files = permitted(self.survey(catalog).has_files(), found)?.unwrap_or(false);
-            return Ok(Start::Unstamped { has_files });
+            let has_files = permitted(self.survey(catalog).has_files(), found)?;
+
+            // A loader may have taken the files of a folder that has had some.
+            let is_unused = has_files == Some(false) && !matches!(stored, StoredRecord::Found(it) if it.has_files);
+            let written = if is_unused {
+                Some(0)
+            } else {
+                permitted(self.resumption(catalog), found)?.flatten().map(|first| first.offset)
+            };
+
+            let skips = written.zip(self.committed).is_some_and(|(written, offset)| skips_changes(written, offset));
+            return Ok(Start::Unstamped { has_files: has_files == Some(true), skips });
         };
         if let Some(known) = &stamp.record {
             return Ok(Start::Known(known));

@@ -12,8 +12,8 @@ use levada_connector_api::cluster::BASE_STEP;
 pub(super) enum Start<'a> {
     /// The sink has written nothing of this topic. It `is_late` if the topic has lost records that no file has.
     New { is_late: bool, last: Option<LastFile> },
-    /// An earlier release or a user has set the offset.
-    Unstamped { has_files: bool },
+    /// An earlier release or a user has set the offset. It `skips` changes if the target proves that no file has them.
+    Unstamped { has_files: bool, skips: bool },
     /// The offset belongs to the folder with this record.
     Known(&'a TargetRecord),
 }
@@ -100,6 +100,11 @@ impl Facts<'_> {
                 }
                 Ok(self.renewed(Incomplete::NewTarget))
             }
+            Start::Unstamped { skips: true, .. } => {
+                let mut next = self.lacking(found.base, Incomplete::Skipped);
+                next.record.has_files = found.has_files;
+                Ok(next)
+            }
             Start::Unstamped { .. } => Ok(self.continued(found, is_taken_over)),
             // A restore skips offsets only for the sinks that it knows, so those in the files may be in use again.
             Start::New { .. } if is_restored || own.topic_id.is_none() => Ok(self.renewed(Incomplete::RecreatedTopic)),
@@ -121,7 +126,8 @@ impl Facts<'_> {
                 self.ask(Mismatch::OtherTarget)?;
                 Ok(self.lacking(known.base, Incomplete::NewTarget))
             }
-            Start::Unstamped { has_files } => {
+            Start::Unstamped { skips: true, .. } => Ok(self.lacking(0, Incomplete::Skipped)),
+            Start::Unstamped { has_files, .. } => {
                 Ok(self.continued(&TargetRecord { has_files, ..own.clone() }, own.recoveries > 0))
             }
             Start::New { last: Some(last), .. } if last.has_same_topic => {

@@ -16,6 +16,7 @@ pub(super) fn incomplete(topic: &str, record: &TargetRecord) -> Option<Diagnosti
         Incomplete::RecreatedTopic => ("recreated_topic", "the topic was recreated or restored"),
         Incomplete::NewTarget => ("new_target", "their folder lacks the sink's earlier files"),
         Incomplete::Restored => ("restored", "they have later changes than the restored cluster"),
+        Incomplete::Skipped => ("skipped", "the sink's offset was set past changes that it had not written"),
         Incomplete::UnknownEnd => ("unknown_end", "the end of the earlier files is unknown"),
     };
     let report = Diagnostic::degraded(format!("the files of topic {topic} may lack rows, because {cause}"));
