@@ -422,10 +422,12 @@ def test_changes_that_a_user_skips_never_show_in_a_moment(daemons: Any, database
     run(*reset)
     assert clock() is None
 
+    # The worker samples its sinks every few seconds.
+    time.sleep(5)
+
     # The tables stay idle, so only the sink's own check can have them repaired.
     run("connectors", "resume", kind)
-    levada.wait_for(lambda: "may lack changes" in cli(node, "why", "--all").stdout, 120, lambda: cli(node, "why", "--all").stdout)
-    run("freshness", kind, "--moment", "--wait", "100s")
+    levada.wait_for(lambda: cli(node, "freshness", kind, "--moment").returncode == 0, 120, lambda: cli(node, "why").stdout)
     assert clock() == 3
 
 

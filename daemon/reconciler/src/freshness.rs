@@ -276,6 +276,8 @@ pub struct Freshness {
     pub(crate) index: TableIndex,
     /// From where each table of a change log has been complete.
     pub(crate) floors: Floors,
+    /// When the sink was last seen outside its group.
+    pub(crate) left_group_ms: Option<i64>,
 }
 
 impl Freshness {

@@ -3,7 +3,7 @@
 use crate::{
     consumers::Consumers,
     freshness::{CopyCondition, CopySample, Freshness, Sample, SinkPosition},
-    moment::{OutOfStep, Roster, Standing, TopicState},
+    moment::{Floors, OutOfStep, Roster, Standing, TopicState},
     pipeline::{Halt, Pipeline, Role, Sink},
     report::Report,
     table_index::{TableIndex, usual_topic},
@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Stands for the tables of a fault that covers several.
 const UNCAPTURED_TABLES: &str = "(tables that are not captured)";
+/// A sink that rejoins its group gets this long to report that its offsets have skipped changes.
+const OFFSET_CHECK_MS: i64 = 10_000;
 
 /// The source's side of all copies at one moment.
 pub struct Samples {
@@ -106,7 +108,14 @@ impl Freshness {
         };
 
         self.observe(sample, &positions, condition, now_ms);
-        if !is_mirror {
+
+        if faults.has_left_group {
+            self.left_group_ms = Some(now_ms);
+        }
+        let checks_offsets = self.left_group_ms.is_some_and(|left| (left..left + OFFSET_CHECK_MS).contains(&now_ms));
+        if checks_offsets {
+            self.floors = Floors::default();
+        } else if !is_mirror {
             self.observe_floors(sink, sample, &faults, &source.topics);
         }
         self.index = index;
