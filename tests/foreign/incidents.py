@@ -130,9 +130,8 @@ def full_bucket(shop: Shop) -> Expected:
     rejected_methods.update(["PUT", "POST"])
     shop.order()
 
-    # Beside other tables, only that one stops, and a repair retries it.
-    repair = "levada repair shop" if TABLE_COUNT > 1 else ""
-    return Expected("lake", "The bucket is full", "by itself", rejected_methods.clear, repair=repair)
+    # Only that table stops, and a repair retries it.
+    return Expected("lake", "The bucket is full", "by itself", rejected_methods.clear, repair="levada repair shop")
 
 
 def dropped_key(shop: Shop) -> Expected:

@@ -91,7 +91,7 @@ def test_an_incident_is_one_problem_that_its_action_ends(
         printed = shop.run("why")
         assert printed.count("What happened:") == 1
         assert expected.action in printed
-        assert re.findall("`(levada repair .*)`", printed) == ([expected.repair] if expected.repair else [])
+        assert re.findall("`(levada repair .*)`", printed) == ([expected.repair] if expected.repair else []), printed
 
         # A script neither deletes rows unasked, nor does what only a person can.
         rejected = cli(shop.node, "repair", "shop", *([] if expected.needs_yes else ["--yes"]))

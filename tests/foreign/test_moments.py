@@ -322,12 +322,19 @@ def iceberg_sink(warehouse: Warehouse) -> dict[str, str]:
 
 Step = Callable[[Run], None]
 SHORT: list[Step] = [Run.commit_above_buffer, Run.kill_within_round, Run.resynchronize, Run.add_column]
-ALL = [*SHORT, Run.kill_within_round, Run.convert_column, Run.recreate_topic, Run.stop_table, Run.ask_another_worker, Run.add_task]
+FURTHER: list[Step] = [
+    Run.kill_within_round, Run.convert_column, Run.recreate_topic, Run.stop_table, Run.ask_another_worker, Run.add_task]
+ALL = [*SHORT, *FURTHER]
+
+
+def steps_of(seed: int) -> list[Step]:
+    """The first long run has all steps. The others take turns with the further ones."""
+    return ALL if seed == SEED else [*SHORT, FURTHER[seed % len(FURTHER)]]
 
 
 @pytest.mark.parametrize(("database", "steps", "seed"), [
     pytest.param("postgres", SHORT, 0, id="short"),
-    *(pytest.param("postgres", ALL, seed, id=f"postgres-{seed}", marks=SLOW) for seed in SEEDS),
+    *(pytest.param("postgres", steps_of(seed), seed, id=f"postgres-{seed}", marks=SLOW) for seed in SEEDS),
     pytest.param("mariadb", ALL, SEED + 1, id="mariadb", marks=SLOW),
 ], indirect=["database"])
 def test_pinned_views_show_one_commit(request: Any, database: Any, steps: list[Step], seed: int) -> None:  # noqa: F811

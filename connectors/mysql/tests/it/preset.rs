@@ -130,8 +130,12 @@ fn boundaries_lie_where_the_topics_give_one_commit(server: &Server) {
         run.until("its end", is_settled);
 
         server.run("DELETE FROM a WHERE id > 290");
-        run.until("the cascade", |run| names(run, Reason::Cascade));
-        run.until("its rows", is_settled);
+
+        // MySQL itself logs the rows that a foreign key deletes.
+        if !server.is_mysql {
+            run.until("the cascade", |run| names(run, Reason::Cascade));
+            run.until("its rows", is_settled);
+        }
     });
     run.sync(server);
 
