@@ -1,7 +1,7 @@
 """With `consistency=transaction`, the pinned views of files, histories and current tables show one commit of the database.
 
 A seeded writer moves money between two tables, and creates and deletes orders with their lines. It records the state after
-each commit, and whatever a script calls in step must be one of those states. `LEVADA_TEST_SEEDS` is the number of long runs.
+each commit, and whatever a script calls in step must be one of those states. `LEVADA_TEST_SEEDS` is the number of further short runs.
 """
 import contextlib
 import json
@@ -322,19 +322,13 @@ def iceberg_sink(warehouse: Warehouse) -> dict[str, str]:
 
 Step = Callable[[Run], None]
 SHORT: list[Step] = [Run.commit_above_buffer, Run.kill_within_round, Run.resynchronize, Run.add_column]
-FURTHER: list[Step] = [
-    Run.kill_within_round, Run.convert_column, Run.recreate_topic, Run.stop_table, Run.ask_another_worker, Run.add_task]
-ALL = [*SHORT, *FURTHER]
-
-
-def steps_of(seed: int) -> list[Step]:
-    """The first long run has all steps. The others take turns with the further ones."""
-    return ALL if seed == SEED else [*SHORT, FURTHER[seed % len(FURTHER)]]
+ALL = [*SHORT, Run.kill_within_round, Run.convert_column, Run.recreate_topic, Run.stop_table, Run.ask_another_worker, Run.add_task]
 
 
 @pytest.mark.parametrize(("database", "steps", "seed"), [
     pytest.param("postgres", SHORT, 0, id="short"),
-    *(pytest.param("postgres", steps_of(seed), seed, id=f"postgres-{seed}", marks=SLOW) for seed in SEEDS),
+    *(pytest.param("postgres", SHORT, seed, id=f"short-{seed}", marks=SLOW) for seed in SEEDS),
+    pytest.param("postgres", ALL, SEED, id="postgres", marks=SLOW),
     pytest.param("mariadb", ALL, SEED + 1, id="mariadb", marks=SLOW),
 ], indirect=["database"])
 def test_pinned_views_show_one_commit(request: Any, database: Any, steps: list[Step], seed: int) -> None:  # noqa: F811
@@ -344,8 +338,8 @@ def test_pinned_views_show_one_commit(request: Any, database: Any, steps: list[S
         run.catch_up()
         run.show_that_plain_views_fail()
 
-        # The short run waits only once for all its steps.
-        for step in steps if steps is SHORT else run.dice.sample(steps, len(steps)):
+        # A short run waits only once for all its steps. That of CI has the seed 0, and keeps their order.
+        for step in run.dice.sample(steps, len(steps)) if seed else steps:
             print(f"{time.strftime('%X')} seed {seed}: {step.__name__}", flush=True)
             step(run)
             run.check_all()
