@@ -3083,7 +3083,7 @@ components:
       description: "The request is invalid, or the sink can have no moment, as without consistency=transaction on its source"
       content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
     NoMomentYet:
-      description: The sink has not reached a commit of the database since it or its source started
+      description: "The sink is stopped or has failed, or has not reached a commit of the database since it or its source started"
       x-not-provoked: it needs a database
       content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
     NoAuthorizer: {description: "`authorizer.class.name` is not set", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}

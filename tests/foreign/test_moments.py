@@ -395,18 +395,20 @@ def test_a_table_whose_topic_is_gone_fails_instead_of_being_empty(daemons: Any, 
     assert (count("checking"), count("savings")) == (ACCOUNTS, ACCOUNTS)
 
 
+def pinned_clock(rest: connect.Connect, sink: str) -> int:
+    """The number of commits at a sink's moment, or -1 while that does not have the table."""
+    script = rest.get(f"/v1/connectors/{sink}/sql?as_of=complete")
+    if script.status != 200 or not any(view["name"] == "clock" and "out_of_step" not in view for view in script.body["views"]):
+        return -1
+    return duckdb_query(Warehouse(""), "", f"{script.body['sql']} SELECT amount FROM clock")["amount"][0].as_py()
+
+
 @pytest.mark.parametrize("database", ["postgres"], indirect=True)
 @pytest.mark.parametrize("kind", ["lake", pytest.param("history", marks=SLOW), pytest.param("current", marks=SLOW)])
 def test_changes_that_a_user_skips_never_show_in_a_moment(daemons: Any, database: Any, kind: str) -> None:  # noqa: F811
     def run(*words: str) -> None:
         done = cli(node, *words)
         assert done.returncode == 0, done.stdout + done.stderr
-
-    def clock() -> int | None:
-        if cli(node, "freshness", kind, "--moment").returncode != 0:
-            return None
-        script = rest.get(f"/v1/connectors/{kind}/sql?as_of=complete").body["sql"]
-        return duckdb_query(warehouse, "", f"{script} SELECT amount FROM clock")["amount"][0].as_py()
 
     bank, node = Bank(database, SEED), daemons()
     rest = connect.Connect(node.rest_url)
@@ -421,15 +423,44 @@ def test_changes_that_a_user_skips_never_show_in_a_moment(daemons: Any, database
     reset = ["groups", "reset", f"connect-{kind}", "--to", "latest", "-o", "json"]
     levada.wait_for(lambda: any(it["after"] > (it["before"] or 0) + 1 for it in json.loads(cli(node, *reset, "--dry-run").stdout)), 60, "lag")
     run(*reset)
-    assert clock() is None
+    assert "it is stopped" in cli(node, "freshness", kind, "--moment").stderr
 
     # The worker samples its sinks every few seconds.
     time.sleep(5)
 
     # The tables stay idle, so only the sink's own check can have them repaired.
     run("connectors", "resume", kind)
-    levada.wait_for(lambda: cli(node, "freshness", kind, "--moment").returncode == 0, 120, lambda: cli(node, "why").stdout)
-    assert clock() == 3
+    run("freshness", kind, "--moment", "--wait", "100s")
+    assert pinned_clock(rest, kind) == 3
+
+
+@pytest.mark.parametrize("database", ["postgres"], indirect=True)
+def test_moments_continue_after_their_topic_is_deleted_and_name_an_uncaptured_table(daemons: Any, database: Any) -> None:  # noqa: F811
+    def reach_present_commit() -> None:
+        commit = len(bank.states) - 1
+        levada.wait_for(lambda: min(pinned_clock(rest, sink) for sink in ("lake", "current")) >= commit, 60, node.log_tail)
+
+    bank, node = Bank(database, SEED), daemons()
+    rest = connect.Connect(node.rest_url)
+
+    # With many idle topics, a full cut is seldom due.
+    database.sql("; ".join(f"CREATE TABLE copy.idle{n} (id int PRIMARY KEY); INSERT INTO copy.idle{n} VALUES (1)" for n in range(30)))
+    busy = {"topics.regex": f"shop.copy.({'|'.join(TABLES)}|keyless)"}
+    assert rest.create("shop", source(database, consistency="transaction")).status == 201
+    assert rest.create("lake", FILES | busy | {"path": "lake"}).status == 201
+    assert rest.create("current", iceberg_sink(Warehouse(str(node.directory / "current"))) | UPSERT | busy).status == 201
+    with bank.running():
+        levada.wait_for(lambda: len(bank.states) > 60, 60, "some cuts")
+    reach_present_commit()
+
+    assert cli(node, "topics", "delete", "__levada-cuts.shop").returncode == 0
+    bank.commit(1)
+    reach_present_commit()
+
+    database.sql("CREATE TABLE copy.keyless AS SELECT 1 AS id")
+    words = ["pipelines", "sql", "shop", "--sink", "lake", "--as-of", "complete"]
+    levada.wait_for(lambda: "copy.keyless is out of step" in cli(node, *words).stderr, 60, lambda: cli(node, *words).stderr)
+    assert "-- copy.keyless is out of step" in cli(node, *words).stdout
 
 
 SPARK = """import json, sys

@@ -38,17 +38,23 @@ impl CutReader {
     /// The newest cut that `accepts` reaches, with all topics and tables. The first call searches from the topic's end for a
     /// full cut that is accepted, and later calls continue from the last result. The future may be dropped.
     pub async fn newest(&mut self, bus: &dyn Bus, accepts: impl Fn(Step<'_>) -> bool + Sync) -> Result<Option<&Cut>> {
-        if self.chain.reached().is_some() {
-            if let Ok(true) = self.read_until(bus, i64::MAX, &accepts).await {
-                return Ok(self.chain.reached());
-            }
-
-            // Retention may have overtaken the reader, or the topic was recreated.
-            self.chain = Chain::default();
+        let resumed_at = self.next_offset;
+        let has_resumed =
+            self.chain.reached().is_some() && matches!(self.read_until(bus, i64::MAX, &accepts).await, Ok(true));
+        if has_resumed && self.next_offset > resumed_at {
+            return Ok(self.chain.reached());
         }
 
         let positions = bus.group_positions(&self.consumer).await?.partitions;
-        let Some(log) = positions.iter().find(|log| log.partition == self.partition) else { return Ok(None) };
+        let Some(log) = positions.iter().find(|log| log.partition == self.partition) else {
+            self.chain = Chain::default();
+            return Ok(None);
+        };
+
+        // A fetch is also empty if retention has overtaken the reader, or if the topic was recreated.
+        if has_resumed && (log.start..=log.end).contains(&self.next_offset) {
+            return Ok(self.chain.reached());
+        }
 
         let mut distance = FIRST_DISTANCE;
         loop {

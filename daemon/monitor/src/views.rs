@@ -225,6 +225,9 @@ fn pinned_introduction(moment: &SinkMoment) -> String {
         let columns = in_comment(&format!("{} of {}", table.newer_columns.join(", "), table.table));
         text.extend(["-- The source reads ", &columns, " from the live table, so those values can be newer.\n"]);
     }
+    for (table, reason) in moment.tables_without_view() {
+        text.extend(["-- ", &in_comment(table), " is out of step, because ", reason.explanation(), ".\n"]);
+    }
     text
 }
 

@@ -109,7 +109,8 @@ impl Freshness {
 
         self.observe(sample, &positions, condition, now_ms);
 
-        if faults.has_left_group {
+        // A user can move the offsets of a sink that has left its group.
+        if matches!(sink.connector.halt, Some(Halt::Stopped | Halt::Failed)) {
             self.left_group_ms = Some(now_ms);
         }
         let checks_offsets = self.left_group_ms.is_some_and(|left| (left..left + OFFSET_CHECK_MS).contains(&now_ms));
@@ -164,8 +165,6 @@ struct Faults<'a> {
     by_table: BTreeMap<&'a str, Vec<&'a Report>>,
     /// A list that may be cut proves nothing about the tables that it lacks.
     is_partial: bool,
-    /// Whether the sink has left its group, so that a user may have moved its offsets past unwritten records.
-    has_left_group: bool,
 }
 
 impl<'a> Faults<'a> {
@@ -175,7 +174,6 @@ impl<'a> Faults<'a> {
         Self {
             by_table: index.assign(source.faults.iter().chain(&sink.connector.faults)),
             is_partial: source.may_omit_faults || sink.connector.may_omit_faults,
-            has_left_group: matches!(sink.connector.halt, Some(Halt::Stopped | Halt::Failed)),
         }
     }
 
@@ -185,7 +183,7 @@ impl<'a> Faults<'a> {
 
     /// The standing of a copy, with what the reports add to its sample.
     fn standing(&self, copy: &CopySample) -> Standing {
-        let doubt = if self.has_left_group || self.has(&copy.table, Report::is_stop) {
+        let doubt = if self.has(&copy.table, Report::is_stop) {
             Some(OutOfStep::Stopped)
         } else if copy.standing.doubt.is_some() {
             copy.standing.doubt

@@ -52,7 +52,11 @@ impl Cuts {
 
     pub(super) fn acknowledged(&mut self, options: &SourceTaskOptions, end_offsets: Vec<(Arc<str>, Option<i64>)>) {
         for (topic, end_offset) in end_offsets {
-            if topic != self.topic && !options.reserved_topics.iter().any(|reserved| **reserved == *topic) {
+            if topic == self.topic {
+                if let Some(end_offset) = end_offset {
+                    self.cutter.cuts_acknowledged(end_offset);
+                }
+            } else if !options.reserved_topics.iter().any(|reserved| **reserved == *topic) {
                 self.cutter.acknowledged(&topic, end_offset);
             }
         }

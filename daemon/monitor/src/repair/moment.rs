@@ -1,7 +1,7 @@
 //! Gathers what the reconciler needs to find a sink's moment (invariant 22). Only the source's owner has the evidence.
 
 use super::{error::RepairError, facts, host::RepairHost};
-use crate::monitor::sink_consumer;
+use crate::{facts::RunState, monitor::sink_consumer};
 use levada_bus::{Bus, BusError, ConsumerOptions};
 use levada_connect::{config_provider::partial::resolved, cut_reader::CutReader, herder::HerderError};
 use levada_connector_api::Preset;
@@ -62,6 +62,10 @@ pub(super) async fn find(host: &RepairHost, source: &str, sink: &str) -> Result<
     let waiting = || none(MomentError::Waiting);
 
     source_of(host, sink, Some(source)).await.map_err(none)?;
+    if matches!(host.monitor.facts(sink).run, RunState::Stopped | RunState::Failed) {
+        return Err(none(MomentError::Halted));
+    }
+
     let topic = cut_topic(host, source).await.ok_or_else(waiting)?;
     let (consumer, own_bus) = sink_consumer(&host.monitor, sink).await.ok_or_else(waiting)?;
     let bus = own_bus.as_deref().unwrap_or(&*host.monitor.herder.bus);

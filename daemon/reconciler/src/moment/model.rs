@@ -28,6 +28,12 @@ pub struct SinkMoment {
 }
 
 impl SinkMoment {
+    /// The tables that have no topic of their own, and so no view, each with the reason why it is out of step.
+    pub fn tables_without_view(&self) -> impl Iterator<Item = (&str, OutOfStep)> {
+        let without_topic = self.tables.iter().filter(|table| table.topic.is_none());
+        without_topic.filter_map(|table| Some((table.table.as_str(), table.out_of_step?)))
+    }
+
     /// A time as Spark, Trino and Athena all read it. Without its zone they would take that of the session, and without
     /// its milliseconds they would select some tables' earlier snapshots.
     pub fn literal(time_ms: i64) -> String {
@@ -153,6 +159,9 @@ pub enum MomentError {
     /// Too many of its tables are left out.
     #[error("more than {} of its tables are out of step; run `levada why`", Moment::MAX_LEFT_OUT)]
     TooManyLeftOut,
+    /// It has left its group, so a user may have moved its offsets past unwritten records.
+    #[error("it is stopped or has failed; resume it, or run `levada why`")]
+    Halted,
     /// It has yet to reach a cut, or the worker has yet to observe it.
     #[error(
         "it has not reached a commit of the database since it or its source started; try again after its next write, or run \
@@ -164,7 +173,7 @@ pub enum MomentError {
 impl MomentError {
     /// Whether it may end without a change of a configuration.
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::TooManyLeftOut | Self::Waiting)
+        matches!(self, Self::TooManyLeftOut | Self::Halted | Self::Waiting)
     }
 }
 

@@ -148,6 +148,9 @@ async fn print_views(
             say(&format!("view {} will fail, because {reason}", view.name));
         }
     }
+    for (table, reason) in moment.iter().flat_map(|moment| moment.tables_without_view()) {
+        say(&format!("table {table} is out of step, because {}", reason.explanation()));
+    }
 
     // A script must reach a file unchanged, whatever characters its names have.
     if format == Format::Table {

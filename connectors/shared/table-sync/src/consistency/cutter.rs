@@ -46,6 +46,8 @@ pub struct Cutter {
     full_at: Duration,
     /// The entries of the cuts since the last full one.
     listed: usize,
+    /// The end of the cuts' own topic at its last acknowledgement.
+    own_end: Option<i64>,
 }
 
 impl Cutter {
@@ -123,6 +125,13 @@ impl Cutter {
         *known = end_offset.unwrap_or(0).max(*known);
         // A topic that has not grown was recreated, and has a new id.
         if end_offset <= self.offsets.get(topic).copied() {
+            self.full_at = Duration::ZERO;
+        }
+    }
+
+    /// Notes the end of an acknowledged batch of cuts. If their topic was recreated, no reader can begin without a full one.
+    pub fn cuts_acknowledged(&mut self, end_offset: i64) {
+        if self.own_end.replace(end_offset) >= Some(end_offset) {
             self.full_at = Duration::ZERO;
         }
     }

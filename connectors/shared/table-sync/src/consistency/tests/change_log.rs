@@ -165,3 +165,15 @@ fn a_recreated_topic_and_one_that_an_earlier_task_may_have_passed_are_left_out()
     assert!(consumption.covers(Step { reached: None, next: &cut }));
     assert_eq!(consumption.at(&cut, |_| true).left_out, map(&[("a", LeftOut::Recreated), ("b", LeftOut::CatchingUp)]));
 }
+
+#[test]
+fn a_full_cut_follows_the_recreation_of_their_own_topic() {
+    let mut log = Log::new(100);
+    let boundary = Boundary::default();
+    assert!(log.second(&["s.1"], &boundary).unwrap().is_full);
+
+    for (end_offset, is_full) in [(7, false), (9, false), (1, true), (3, false)] {
+        log.cutter.cuts_acknowledged(end_offset);
+        assert_eq!(log.second(&["s.1"], &boundary).unwrap().is_full, is_full, "{end_offset}");
+    }
+}
