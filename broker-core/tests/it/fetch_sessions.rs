@@ -23,7 +23,9 @@ async fn an_incremental_fetch_leaves_out_what_did_not_change() {
         min_bytes: 1,
         ..FetchRequest::default()
     };
-    let response = t.ask(next(1)).await;
+
+    // A resting partition may report its news just after the producer has got its response.
+    let response = t.ask(FetchRequest { max_wait_ms: 30_000, ..next(1) }).await;
     let partitions: Vec<i32> = response.responses[0].partitions.iter().map(|data| data.partition_index).collect();
     assert_eq!(partitions, [1]);
     assert_eq!(records_of(&response.responses[0].partitions[0]).len(), 1);
