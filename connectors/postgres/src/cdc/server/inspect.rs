@@ -32,18 +32,23 @@ pub(crate) async fn inspect_server(
         let row = sql.row("the database can't be identified", query).await?;
         server.database = row.map(|row| catalog::number(&row, 0)).transpose()?;
     }
-    let captured = database.captured(filters).await?;
     if let Some(position) = position
         && publication.is_new(sql, position.publication).await?
     {
         server.republished = Some(publication.name().to_owned());
     }
-    if let Some(before) =
-        position.and_then(|position| position.published.as_ref()).filter(|_| !config.reloads_new_tables())
-    {
-        let lost = Published::load(sql, publication.name(), filters).await?.lost(sql, before, &captured).await?;
-        server.unpublished = lost.iter().map(TableId::quoted).collect();
+
+    // The publication is read first. In the other order, a table that is dropped in between would seem unpublished.
+    let before = position.and_then(|position| position.published.as_ref()).filter(|_| !config.reloads_new_tables());
+    let published = match before {
+        Some(_) => Some(Published::load(sql, publication.name(), filters).await?),
+        None => None,
+    };
+    let captured = database.captured(filters).await?;
+    if let Some((before, published)) = before.zip(published) {
+        server.unpublished = published.lost(sql, before, &captured).await?.iter().map(TableId::quoted).collect();
     }
+
     let state = slot.state(sql, *version).await?;
     if let Some(SlotState { retained, wal_status, active_pid, .. }) = &state {
         tracing::info!(slot = slot.name(), retained_bytes = retained, wal_status, active_pid, "replication slot");
