@@ -463,6 +463,30 @@ def test_moments_continue_after_their_topic_is_deleted_and_name_an_uncaptured_ta
     assert "-- copy.keyless is out of step" in cli(node, *words).stdout
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("database", ["postgres"], indirect=True)
+def test_a_current_table_rejoins_in_a_new_topic_that_is_shorter_than_the_old(daemons: Any, database: Any) -> None:  # noqa: F811
+    def reach_present_commit() -> None:
+        levada.wait_for(lambda: pinned_clock(rest, "current") == len(bank.states) - 1, 120, node.log_tail)
+
+    bank, node = Bank(database, SEED), daemons()
+    rest = connect.Connect(node.rest_url)
+    assert rest.create("shop", source(database, consistency="transaction")).status == 201
+    assert rest.create("current", iceberg_sink(Warehouse(str(node.directory / "current"))) | UPSERT).status == 201
+    reach_present_commit()
+    bank.commit(*[1] * 50)
+    reach_present_commit()
+
+    # A new task notes where each topic ends.
+    assert cli(node, "connectors", "restart", "current", "--wait").returncode == 0
+    bank.commit(1)
+    reach_present_commit()
+
+    assert cli(node, "topics", "delete", "shop.copy.clock").returncode == 0
+    bank.commit(1)
+    reach_present_commit()
+
+
 SPARK = """import json, sys
 from pyspark.sql import SparkSession
 spark = SparkSession.builder.master("local[1]").config(map={

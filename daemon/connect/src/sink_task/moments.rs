@@ -65,6 +65,8 @@ pub(super) struct CutFinder {
     reader: Option<CutReader>,
     /// The offsets that each topic had at the first search.
     logs: Option<BTreeMap<String, Range<i64>>>,
+    /// The id that each topic had at the last search.
+    topic_ids: BTreeMap<String, String>,
     has_found: bool,
 }
 
@@ -109,10 +111,18 @@ impl CutFinder {
                 continue;
             }
 
+            // The offsets of the first search say nothing about a topic that was recreated since.
+            let id = topic_id(&topic);
+            if let Some(id) = &id
+                && self.topic_ids.insert(topic.clone(), id.clone()).is_some_and(|known| known != *id)
+                && let Some(logs) = &mut self.logs
+            {
+                logs.remove(&topic);
+            }
+
             // A task gets no position in a topic whose records have all expired.
             let log = self.logs.as_ref().and_then(|logs| logs.get(&topic)).unwrap_or(&(0..0));
-            let progress =
-                TopicProgress { position: position.max(log.start), id: topic_id(&topic), inherited_end: log.end };
+            let progress = TopicProgress { position: position.max(log.start), id, inherited_end: log.end };
             consumption.topics.insert(topic, progress);
         }
 
