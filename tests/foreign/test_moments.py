@@ -137,6 +137,11 @@ def summary(rows: list[Any]) -> tuple[State, int]:
     return found, orphans
 
 
+def run_command(node: levada.Daemon, *words: str) -> None:
+    done = cli(node, *words)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 class Store(SlowStore):
     """A slow store that can also deny the writes below a path."""
 
@@ -186,8 +191,7 @@ class Run:
         assert response.status == 201, response
 
     def run(self, *words: str) -> None:
-        done = cli(self.node, *words)
-        assert done.returncode == 0, done.stdout + done.stderr
+        run_command(self.node, *words)
 
     def print_views(self, sink: str) -> subprocess.CompletedProcess[str]:
         return cli(self.asked, "pipelines", "sql", "shop", "--sink", sink, "--as-of", "complete", "-o", "json")
@@ -365,10 +369,6 @@ def test_a_table_whose_topic_is_gone_fails_instead_of_being_empty(daemons: Any, 
         script = rest.get("/v1/connectors/lake/sql?as_of=complete").body["sql"]
         return duckdb_query(Warehouse(""), "", f"{script} SELECT count(*) AS n FROM {view}")["n"][0].as_py()
 
-    def run(*words: str) -> None:
-        done = cli(node, *words)
-        assert done.returncode == 0, done.stdout + done.stderr
-
     Bank(database, SEED)
     node = daemons()
     rest = connect.Connect(node.rest_url)
@@ -377,10 +377,10 @@ def test_a_table_whose_topic_is_gone_fails_instead_of_being_empty(daemons: Any, 
     assert moment("--wait", "100s").returncode == 0
 
     # Only a working sink gets a gap. The first cut after a start lists all topics anew.
-    run("connectors", "pause", "lake", "--wait")
-    run("topics", "delete", "shop.copy.checking", "shop.copy.savings")
-    run("topics", "create", "shop.copy.savings")
-    run("connectors", "restart", "shop", "--wait")
+    run_command(node, "connectors", "pause", "lake", "--wait")
+    run_command(node, "topics", "delete", "shop.copy.checking", "shop.copy.savings")
+    run_command(node, "topics", "create", "shop.copy.savings")
+    run_command(node, "connectors", "restart", "shop", "--wait")
 
     levada.wait_for(lambda: moment().stdout.count("its topic is missing or new") == 2, 60, lambda: moment().stdout)
     assert moment("copy.clock", "copy.unused", "--wait", "100s").returncode == 0
@@ -389,8 +389,8 @@ def test_a_table_whose_topic_is_gone_fails_instead_of_being_empty(daemons: Any, 
         with pytest.raises(AssertionError, match="its topic is missing or new"):
             count(view)
 
-    run("connectors", "resume", "lake")
-    run("resync", "shop", "copy.savings", "--yes")
+    run_command(node, "connectors", "resume", "lake")
+    run_command(node, "resync", "shop", "copy.savings", "--yes")
     assert moment("--wait", "100s").returncode == 0
     assert (count("checking"), count("savings")) == (ACCOUNTS, ACCOUNTS)
 
@@ -406,31 +406,27 @@ def pinned_clock(rest: connect.Connect, sink: str) -> int:
 @pytest.mark.parametrize("database", ["postgres"], indirect=True)
 @pytest.mark.parametrize("kind", ["lake", pytest.param("history", marks=SLOW), pytest.param("current", marks=SLOW)])
 def test_changes_that_a_user_skips_never_show_in_a_moment(daemons: Any, database: Any, kind: str) -> None:  # noqa: F811
-    def run(*words: str) -> None:
-        done = cli(node, *words)
-        assert done.returncode == 0, done.stdout + done.stderr
-
     bank, node = Bank(database, SEED), daemons()
     rest = connect.Connect(node.rest_url)
     warehouse = Warehouse(str(node.directory / kind))
     sinks = {"lake": FILES | {"path": "lake"}, "history": iceberg_sink(warehouse), "current": iceberg_sink(warehouse) | UPSERT}
     assert rest.create("shop", source(database, consistency="transaction")).status == 201
     assert rest.create(kind, sinks[kind]).status == 201
-    run("freshness", kind, "--moment", "--wait", "100s")
+    run_command(node, "freshness", kind, "--moment", "--wait", "100s")
 
-    run("connectors", "stop", kind, "--wait")
+    run_command(node, "connectors", "stop", kind, "--wait")
     bank.commit(1, 1, 1)
     reset = ["groups", "reset", f"connect-{kind}", "--to", "latest", "-o", "json"]
     levada.wait_for(lambda: any(it["after"] > (it["before"] or 0) + 1 for it in json.loads(cli(node, *reset, "--dry-run").stdout)), 60, "lag")
-    run(*reset)
+    run_command(node, *reset)
     assert "it is stopped" in cli(node, "freshness", kind, "--moment").stderr
 
     # The worker samples its sinks every few seconds.
     time.sleep(5)
 
     # The tables stay idle, so only the sink's own check can have them repaired.
-    run("connectors", "resume", kind)
-    run("freshness", kind, "--moment", "--wait", "100s")
+    run_command(node, "connectors", "resume", kind)
+    run_command(node, "freshness", kind, "--moment", "--wait", "100s")
     assert pinned_clock(rest, kind) == 3
 
 
@@ -453,7 +449,7 @@ def test_moments_continue_after_their_topic_is_deleted_and_name_an_uncaptured_ta
         levada.wait_for(lambda: len(bank.states) > 60, 60, "some cuts")
     reach_present_commit()
 
-    assert cli(node, "topics", "delete", "__levada-cuts.shop").returncode == 0
+    run_command(node, "topics", "delete", "__levada-cuts.shop")
     bank.commit(1)
     reach_present_commit()
 
@@ -463,7 +459,6 @@ def test_moments_continue_after_their_topic_is_deleted_and_name_an_uncaptured_ta
     assert "-- copy.keyless is out of step" in cli(node, *words).stdout
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("database", ["postgres"], indirect=True)
 def test_a_current_table_rejoins_in_a_new_topic_that_is_shorter_than_the_old(daemons: Any, database: Any) -> None:  # noqa: F811
     def reach_present_commit() -> None:
@@ -478,11 +473,11 @@ def test_a_current_table_rejoins_in_a_new_topic_that_is_shorter_than_the_old(dae
     reach_present_commit()
 
     # A new task notes where each topic ends.
-    assert cli(node, "connectors", "restart", "current", "--wait").returncode == 0
+    run_command(node, "connectors", "restart", "current", "--wait")
     bank.commit(1)
     reach_present_commit()
 
-    assert cli(node, "topics", "delete", "shop.copy.clock").returncode == 0
+    run_command(node, "topics", "delete", "shop.copy.clock")
     bank.commit(1)
     reach_present_commit()
 
