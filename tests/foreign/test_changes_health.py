@@ -1,7 +1,10 @@
 """A change log that is known to be wrong is not HEALTHY, and the remedy in its report corrects it."""
+import datetime
+
 import pytest
 
 from change_files import eventually
+from iceberg_readers import Warehouse, duckdb_query
 from test_changes import FILES, MANUAL_FILES, pg  # noqa: F401
 from test_changes_edges import Pipeline, cli
 from test_changes_iceberg import History, shop  # noqa: F401
@@ -29,6 +32,7 @@ def lose_first_file(history, server):
 def test_a_repair_makes_a_history_readable_and_keeps_its_other_files(daemons, shop):
     history = History(daemons(), shop)
     kept = lose_first_file(history, shop)
+    lost_at = datetime.datetime.now(datetime.UTC)
 
     cli(history.daemon, "verify", "lake")
     expect_health(history.worker, "lake", "DEGRADED")
@@ -46,6 +50,14 @@ def test_a_repair_makes_a_history_readable_and_keeps_its_other_files(daemons, sh
     assert history.query("SELECT code FROM {table} WHERE __op = 'u'") == [("new",)]
     assert all(path.exists() for path in kept)
     wait_for_report(history, "lake", "history_files_lost")
+
+    # The lost changes could have ended any earlier version.
+    def versions():
+        views = history.worker.get("/v1/pipelines/shop/sql?rows=versions").body
+        query = f"SELECT id, code, __valid_from > '{lost_at}' FROM t ORDER BY id"
+        return views.get("failing") or [tuple(row.values()) for row in duckdb_query(Warehouse(""), "", views["sql"] + query).to_pylist()]
+
+    eventually(versions, [(1, "new", True), (2, "20", True)], history.worker)
 
 
 def test_a_table_with_rows_in_a_dead_letter_queue_is_not_complete_after_a_restart(daemons, pg):

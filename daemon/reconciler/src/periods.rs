@@ -6,10 +6,11 @@
 //!
 //! All times are milliseconds since the epoch.
 
-use crate::{moment::SinkMoment, standing::TableStanding};
+use crate::standing::TableStanding;
+use jiff::Timestamp;
 use levada_table_sync::{ClockSkew, Revision, TableRecord, change::Certainty};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The limits of one source, which keep its note within one record (invariant 9).
 const MAX_TABLES: usize = 2500;
@@ -20,7 +21,8 @@ const CLOCK_MARGIN_MS: i64 = 300_000;
 
 /// A time in the form that `--as-of` takes.
 pub fn rfc_3339(time_ms: i64) -> String {
-    SinkMoment::literal(time_ms).replace(" UTC", "Z").replace(' ', "T")
+    let limit = if time_ms < 0 { Timestamp::MIN } else { Timestamp::MAX };
+    format!("{:.3}", Timestamp::from_millisecond(time_ms).unwrap_or(limit))
 }
 
 /// The first and the last time of a period.
@@ -41,6 +43,9 @@ pub enum UnknownTime {
     /// It has no period.
     #[error("it has not been complete yet")]
     Never,
+    /// It has had no period since its history lost changes.
+    #[error("it has lost changes, and has not been complete since")]
+    Lost,
     /// The time is before its first period.
     #[error("its recorded past begins later")]
     TooEarly,
@@ -62,6 +67,8 @@ pub struct Sighting<'a> {
     pub has_lost_past: bool,
     /// Whether the sink has lost one of the table's files. Nothing shows the times of the changes in it.
     pub lacks_file: bool,
+    /// The ids of the sink's reports that its history continues without some of the table's changes.
+    pub losses: &'a [String],
     /// Whether the sink's record begins with this sighting. A table that appears later, as under a new name, has no past
     /// before its first period.
     pub begins_record: bool,
@@ -92,6 +99,9 @@ pub struct TablePeriods {
     /// Whether it has lost a file since it was last complete.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lacks_file: bool,
+    /// The last [`Sighting::losses`] that were not empty.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    losses: BTreeSet<String>,
     /// The last [`Sighting::repairs`].
     repairs: (Revision, u32),
     /// When those last changed. The standing may not show that yet, so only a later proof counts.
@@ -114,13 +124,21 @@ impl TablePeriods {
             self.repaired_ms = now_ms;
         }
 
+        // A resynchronization may give up a file before anything else has missed it.
+        let has_new_loss = seen.losses.iter().any(|id| !self.losses.contains(id));
+        if has_new_loss {
+            self.losses = seen.losses.iter().cloned().collect();
+            self.repaired_ms = now_ms;
+        }
+
         // A file can be put back, but a repair continues without its changes.
         self.lacks_file |= seen.lacks_file;
-        if seen.has_lost_past || (is_repaired && self.lacks_file) {
+        let has_lost_past = seen.has_lost_past || has_new_loss || (is_repaired && self.lacks_file);
+        if has_lost_past {
             self.periods.clear();
         }
 
-        if is_repaired || seen.has_lost_past || seen.standing.content.is_incomplete() {
+        if is_repaired || has_lost_past || seen.standing.content.is_incomplete() {
             self.is_open = false;
             self.has_unrecorded_past &= !self.periods.is_empty();
             self.first_proof_ms = None;
@@ -130,7 +148,7 @@ impl TablePeriods {
             let first_ms = self.first_proof_ms.get_or_insert(proven_ms).saturating_add(seen.skew.0.max(0));
             self.extend((first_ms, proven_ms.saturating_add(seen.skew.0.min(0))));
         }
-        outline(self) != before
+        has_new_loss || outline(self) != before
     }
 
     /// Lets the open period last as long as a proven one, which may be empty, or else opens that.
@@ -177,6 +195,14 @@ impl TablePeriods {
     /// Gives up all periods but the last.
     pub fn keep_last(&mut self) {
         self.limit(1);
+    }
+
+    /// If its history has lost changes: the time from which it has all of them again.
+    pub fn whole_since_ms(&self) -> Result<Option<i64>, UnknownTime> {
+        if self.losses.is_empty() {
+            return Ok(None);
+        }
+        self.periods.first().map(|period| Some(period.0)).ok_or(UnknownTime::Lost)
     }
 
     /// Whether the table's changes give its rows at a time.
@@ -354,15 +380,19 @@ mod tests {
         Refilled(i64),
         EmptyTarget,
         LostFile,
+        /// Complete until that time, with the report of this loss.
+        Lossy(i64, &'static str),
     }
-    use Seen::{EmptyTarget, LostFile, Partial, Refilled, Skewed, Unproven, Until};
+    use Seen::{EmptyTarget, Lossy, LostFile, Partial, Refilled, Skewed, Unproven, Until};
 
     fn observe(all: &mut CompletePeriods, table: &str, steps: &[(i64, Seen)]) {
         let mut record = TableRecord { table: table.to_owned(), ..TableRecord::default() };
 
         for (now_ms, seen) in steps {
             let standing = match seen {
-                Until(at_ms) | Skewed(at_ms, _) | Refilled(at_ms) => TableStanding::of([], Some(*at_ms)),
+                Until(at_ms) | Skewed(at_ms, _) | Refilled(at_ms) | Lossy(at_ms, _) => {
+                    TableStanding::of([], Some(*at_ms))
+                }
                 Unproven => TableStanding::of([Reason::Unchecked], None),
                 Partial | EmptyTarget | LostFile => TableStanding::of([Reason::Snapshot], None),
             };
@@ -372,8 +402,16 @@ mod tests {
             let skew = ClockSkew(if let Skewed(_, skew_ms) = seen { *skew_ms } else { 0 });
             let lacks_file = matches!(seen, LostFile);
             let begins_record = !all.knows("lake");
-            let seen =
-                Sighting { record: &record, standing: &standing, has_lost_past, lacks_file, begins_record, skew };
+            let losses = &if let Lossy(_, id) = seen { vec![(*id).to_owned()] } else { Vec::new() };
+            let seen = Sighting {
+                record: &record,
+                standing: &standing,
+                has_lost_past,
+                lacks_file,
+                losses,
+                begins_record,
+                skew,
+            };
             all.observe("lake", &seen, || table.to_owned(), *now_ms);
         }
     }
@@ -445,6 +483,22 @@ mod tests {
 
         assert_eq!(after(Refilled(30)), Err(UnknownTime::TooEarly));
         assert_eq!(after(Until(30)), Ok(Proof::Recorded));
+    }
+
+    #[test]
+    fn each_loss_of_a_history_begins_its_past_again_even_after_a_dismissal() {
+        let steps = [
+            (12, Until(10)),
+            (22, Lossy(20, "a")),
+            (32, Lossy(30, "a")),
+            (42, Until(40)),
+            (52, Lossy(50, "b")),
+            (62, Lossy(60, "b")),
+        ];
+        let since = [1, 2, 4, 6].map(|count| periods(&steps[..count]).whole_since_ms());
+
+        assert_eq!(since, [Ok(None), Err(UnknownTime::Lost), Ok(Some(30)), Ok(Some(60))]);
+        assert_eq!(periods(&steps).at(10), Err(UnknownTime::TooEarly));
     }
 
     #[test]

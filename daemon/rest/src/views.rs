@@ -129,25 +129,26 @@ pub(crate) async fn of_sink(
 ) -> Result<Json<PipelineSql>> {
     let name = params.get(0);
     let source = query.first("source");
-    let Options { as_of, rows, unites_schemas } = Options::of(&query)?;
+    let options @ Options { as_of, rows, unites_schemas } = Options::of(&query)?;
     require_connectors(&rest, name, source)?;
 
     let views = SinkFiles::views(&rest.monitor, name, source).await?;
     let views = views.ok_or_else(|| RestError::not_found(format!("Connector {name} is not {READABLE}")))?;
     let views = views.uniting_schemas(unites_schemas);
 
+    let mut periods = BTreeMap::new();
+    if options.needs_changes() {
+        for source in source.map_or_else(|| rest.monitor.sources_with_freshness(name), |one| vec![one.to_owned()]) {
+            periods.extend(control.periods(&source, name).await?);
+        }
+    }
+
     let mut moment = None;
     let script = match (as_of, rows) {
         (None, ViewRows::Current) => views.latest(),
-        (None, ViewRows::Versions) => views.past(Past::Versions),
-        (None, ViewRows::WithDeleted) => views.past(Past::WithDeleted),
-        (Some(AsOf::Time(time_ms)), _) => {
-            let mut periods = BTreeMap::new();
-            for source in source.map_or_else(|| rest.monitor.sources_with_freshness(name), |one| vec![one.to_owned()]) {
-                periods.extend(control.periods(&source, name).await?);
-            }
-            views.at(time_ms, periods)
-        }
+        (None, ViewRows::Versions) => views.past(Past::Versions, &periods),
+        (None, ViewRows::WithDeleted) => views.past(Past::WithDeleted, &periods),
+        (Some(AsOf::Time(time_ms)), _) => views.at(time_ms, periods),
         (Some(AsOf::Complete), _) => {
             let source = rest.repairs.source_of_moment(name, source).await?;
             views.pinned(&rest.monitor, moment.insert(control.moment(&source, name).await?)).await?

@@ -3,7 +3,7 @@
 //! A delete ends a row. A truncation does so only if the key has no later change, or returns with an insert: after the
 //! truncation of a refill, a live row continues with a read, an update or a delete.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// The keys that are in memory at a time (invariant 9).
 const MAX_KEYS: usize = if cfg!(test) { 4 } else { 1 << 20 };
@@ -12,8 +12,8 @@ const MAX_KEYS: usize = if cfg!(test) { 4 } else { 1 << 20 };
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
     Insert,
-    /// A read or an update.
-    Write,
+    Read,
+    Update,
     Delete,
     Truncate,
 }
@@ -28,6 +28,13 @@ pub(super) struct Change {
     pub time_ms: i64,
     /// The hash of its key. `None` if it lacks the table's present key.
     pub key: Option<u128>,
+}
+
+impl Change {
+    /// The one of the `truncations` that it shows to be a refill's. A real one is followed by no read.
+    pub(super) fn refill_among(&self, truncations: &BTreeSet<i64>) -> Option<i64> {
+        if self.operation == Operation::Read { truncations.range(..self.position).next_back().copied() } else { None }
+    }
 }
 
 /// The keys whose hashes end with the same `bits`.
@@ -102,5 +109,20 @@ impl<'a> Ends<'a> {
         let Some(life) = change.key.and_then(|key| self.lives.get(&key)) else { return false };
 
         change.position <= life.ended || self.truncations.last().is_some_and(|truncation| life.last < *truncation)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_read_shows_a_refill_and_only_that_of_the_last_truncation() {
+        let refill = |operation, position| {
+            Change { operation, position, time_ms: 0, key: None }.refill_among(&BTreeSet::from([2, 5]))
+        };
+
+        assert_eq!([1, 3, 9].map(|position| refill(Operation::Read, position)), [None, Some(2), Some(5)]);
+        assert_eq!([refill(Operation::Insert, 9), refill(Operation::Update, 9)], [None, None]);
     }
 }

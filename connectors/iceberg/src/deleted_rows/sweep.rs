@@ -13,7 +13,10 @@ use levada_iceberg::{
     new_snapshot_id, now_ms,
 };
 use roaring::RoaringTreemap;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 const MAX_ATTEMPTS: usize = 10;
@@ -58,8 +61,9 @@ struct Survey {
     /// Whether a delete or a truncation will count later.
     has_later_ends: bool,
     first_change: Option<i64>,
-    /// The position of the last delete or truncation.
-    last_end: Option<i64>,
+    has_deletes: bool,
+    /// The positions of all truncations, even of those that do not count yet.
+    all_truncations: BTreeSet<i64>,
     /// The position of the last change without the present key.
     last_unkeyed: Option<i64>,
 }
@@ -86,7 +90,7 @@ impl Sweep<'_> {
         }
 
         let clean_snapshot_id = if survey.has_later_ends { None } else { head };
-        Ok(Swept { clean_snapshot_id, truncation, report: self.report(changes.key.as_ref(), &survey) })
+        Ok(Swept { clean_snapshot_id, truncation, report: self.report(&changes, &survey)? })
     }
 
     fn survey(&self, changes: &Changes<'_>) -> Result<Survey, Error> {
@@ -97,6 +101,10 @@ impl Sweep<'_> {
             let is_due = change.time_ms <= self.due_ms;
 
             if change.operation == Operation::Truncate {
+                if survey.all_truncations.len() < MAX_TRUNCATIONS {
+                    survey.all_truncations.insert(change.position);
+                }
+
                 let is_settled = self.settled_ms.is_some_and(|settled_ms| change.time_ms < settled_ms);
                 if is_due && is_settled && survey.truncations.len() < MAX_TRUNCATIONS {
                     survey.truncations.push(change.position);
@@ -112,14 +120,13 @@ impl Sweep<'_> {
                     survey.has_later_ends |= !is_due;
                 }
             }
-
-            if matches!(change.operation, Operation::Delete | Operation::Truncate) {
-                survey.last_end = survey.last_end.max(position);
-            }
+            survey.has_deletes |= change.operation == Operation::Delete;
         })?;
 
         // The truncation before a first read ends no row.
-        survey.truncations.retain(|position| survey.first_change.is_some_and(|first| first < *position));
+        let follows_change = |position: &i64| survey.first_change.is_some_and(|first| first < *position);
+        survey.all_truncations.retain(follows_change);
+        survey.truncations.retain(follows_change);
         survey.truncations.sort_unstable();
         Ok(survey)
     }
@@ -187,13 +194,13 @@ impl Sweep<'_> {
         Err(Error::Conflict("other commits have kept the deleted rows from being removed".to_owned()))
     }
 
-    fn report(&self, key: Option<&RowKey>, survey: &Survey) -> Option<Diagnostic> {
-        let last = survey.last_unkeyed?;
-        if survey.last_end <= survey.first_change {
-            return None;
+    fn report(&self, changes: &Changes<'_>, survey: &Survey) -> Result<Option<Diagnostic>, Error> {
+        let Some(last) = survey.last_unkeyed else { return Ok(None) };
+        if !survey.has_deletes && !changes.has_real_truncation(&survey.all_truncations)? {
+            return Ok(None);
         }
 
-        let (reason, remedy) = match key {
+        let (reason, remedy) = match &changes.key {
             None => ("its key is known only from its next change on", "Run `levada resync` for it".to_owned()),
             Some(key) if key.columns.is_empty() => ("it has no key", "Give its source table a key".to_owned()),
             Some(_) => (
@@ -205,7 +212,7 @@ impl Sweep<'_> {
             "table {} keeps deleted rows despite iceberg.maintenance.erase-rows, because {reason}. {remedy}",
             self.ident
         );
-        Some(Diagnostic::degraded(text).with_kind(ROWS_NOT_ERASED).with_table(self.ident.to_string()))
+        Ok(Some(Diagnostic::degraded(text).with_kind(ROWS_NOT_ERASED).with_table(self.ident.to_string())))
     }
 }
 
@@ -264,12 +271,28 @@ impl<'a> Changes<'a> {
         Ok(())
     }
 
+    /// Whether one of these `truncations` has deleted rows, unlike that of a refill.
+    fn has_real_truncation(&self, truncations: &BTreeSet<i64>) -> Result<bool, Error> {
+        if truncations.is_empty() {
+            return Ok(false);
+        }
+
+        let mut real = truncations.clone();
+        self.for_each(|_, _, change| {
+            if let Some(position) = change.refill_among(truncations) {
+                real.remove(&position);
+            }
+        })?;
+        Ok(!real.is_empty())
+    }
+
     /// `None` for a row that no sink has written.
     fn change(&self, values: &[Value], bytes: &mut Vec<u8>) -> Option<Change> {
         let [Value::String(operation), Value::Int64(position), rest @ ..] = values else { return None };
         let operation = match operation.as_str() {
             "c" => Operation::Insert,
-            "r" | "u" => Operation::Write,
+            "r" => Operation::Read,
+            "u" => Operation::Update,
             "d" => Operation::Delete,
             "t" => Operation::Truncate,
             _ => return None,

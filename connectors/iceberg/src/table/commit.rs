@@ -212,7 +212,7 @@ impl Target {
             current::mark(&mut change.set_properties);
         }
 
-        change.set_properties.extend(self.history.as_ref().and_then(|history| history.row_key.as_ref()?.property()));
+        change.set_properties.extend(self.history.as_ref().and_then(|history| history.row_key.property()));
 
         let overwrites = self.history.as_ref().is_some_and(|history| history.buffers_overwrite);
         if let Some(refill) = self.refill.as_ref().filter(|_| overwrites) {

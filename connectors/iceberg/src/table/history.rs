@@ -5,7 +5,7 @@
 
 use crate::{
     assignment::{Assignment, Owned},
-    config::Settings,
+    config::{Mode, Settings},
     deleted_rows::KeyTracker,
     error::Rejection,
     event::Event,
@@ -56,8 +56,8 @@ pub(super) struct History {
     pub buffers_truncation: bool,
     /// Whether a buffered change deletes or overwrites values that an erasure has to remove.
     pub buffers_overwrite: bool,
-    /// Set if the changes of deleted rows are erased.
-    pub row_key: Option<KeyTracker>,
+    /// The key is followed even without an erasure, so that a later one knows which changes have it.
+    pub row_key: KeyTracker,
     /// The finding about the missing files that a truncation has last removed.
     pub lost_files: Option<Diagnostic>,
     /// Whether the last change was a truncation, so that no earlier row is current.
@@ -84,7 +84,7 @@ impl History {
             base: 0,
             buffers_truncation: false,
             buffers_overwrite: false,
-            row_key: settings.keys.erases_changes().then(|| KeyTracker::new(metadata)),
+            row_key: KeyTracker::new(metadata),
             lost_files: None,
             is_truncated: false,
             operation_field: 0,
@@ -200,7 +200,8 @@ impl History {
 
         let count: u64 = files.iter().map(|file| file.record_count).sum();
         let text = format!("table {table} has lost {count} of its earlier changes with files such as {path}");
-        self.lost_files = Some(Diagnostic::note(text).with_kind(HISTORY_FILES_LOST).with_occurrence(path.clone()));
+        let report = Diagnostic::note(text).with_kind(HISTORY_FILES_LOST).with_topic(&*self.topic);
+        self.lost_files = Some(report.with_occurrence(path.clone()));
     }
 
     pub(super) fn has_unreported_loss(&self) -> bool {
@@ -224,8 +225,10 @@ impl History {
         self.is_truncated = operation.is_some_and(|operation| matches!(operation.value, ValueRef::String("t")));
         self.buffers_truncation |= self.is_truncated;
 
-        if let Some(row_key) = self.row_key.as_mut().filter(|_| !self.is_truncated) {
-            row_key.note(event, self.base.saturating_add(event.record.offset()), settings);
+        if !self.is_truncated && settings.keys.mode() == Mode::History {
+            self.row_key.note(event, self.base.saturating_add(event.record.offset()), settings);
+        }
+        if settings.keys.erases_changes() {
             self.buffers_overwrite |= operation.is_some_and(|it| matches!(it.value, ValueRef::String("d")));
         }
 

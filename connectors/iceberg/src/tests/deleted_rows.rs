@@ -209,3 +209,25 @@ fn deleted_rows_without_the_present_key_are_reported() {
     rekeyed.run_until(|sink| sink.reports("__offset <= 1"));
     assert_eq!(rekeyed.changes(), ["c a", "c a", "t -"]);
 }
+
+#[test]
+fn a_truncation_of_a_table_without_a_key_is_reported_despite_a_later_refill() {
+    let mut sink = Sink::new("2");
+    sink.send(&["c - id=1,v=a", "t - id=0,v=-", "c - id=2,v=b", "t - id=0,v=-", "r - id=2,v=b"]);
+    sink.run_until(|sink| sink.reports("it has no key"));
+}
+
+#[test]
+fn a_later_erasure_knows_of_an_earlier_key() {
+    let mut sink = Sink::new("2");
+    let erasing = sink.keys.clone();
+    sink.keys.retain(|(key, _)| !key.starts_with("iceberg.maintenance.erase"));
+    sink.crash();
+    sink.send(&["c id id=1,v=a", "c id id=2,v=a", "t - id=0,v=-", "r v id=1,v=a"]);
+
+    sink.keys = erasing;
+    sink.crash();
+    sink.send(&["d v id=1,v=a"]);
+    sink.run_until(|sink| sink.reports("__offset <= 1"));
+    assert_eq!(sink.changes(), ["c a", "c a", "t -"]);
+}

@@ -38,12 +38,20 @@ impl SinkViews {
         self.script(Subject::Present)
     }
 
-    /// The views of the versions of each row, or of the deleted rows too.
-    pub fn past(mut self, past: Past) -> ViewScript {
+    /// The views of the versions of each row, or of the deleted rows too. `periods` are by topic.
+    pub fn past(mut self, past: Past, periods: &BTreeMap<String, TablePeriods>) -> ViewScript {
         for folder in self.folders.iter_mut().filter(|folder| folder.path.is_some()) {
-            match changes_of(folder, self.format, past) {
-                Ok(_) => folder.past = Some(past),
-                Err(reason) => folder.extent = Err(reason.to_owned()),
+            let whole_since_ms = periods.get(&folder.topic).map_or(Ok(None), TablePeriods::whole_since_ms);
+
+            match (changes_of(folder, self.format, past), whole_since_ms) {
+                (Ok(table), Ok(since_ms)) => {
+                    if let Some(since_ms) = since_ms {
+                        table.begin_at(since_ms);
+                    }
+                    folder.past = Some(past);
+                }
+                (Err(reason), _) => folder.extent = Err(reason.to_owned()),
+                (_, Err(reason)) => folder.extent = Err(reason.to_string()),
             }
         }
         self.script(Subject::Past(past))
@@ -116,8 +124,8 @@ impl SinkViews {
 }
 
 /// The table whose changes a folder has, or why those cannot show the `past`.
-fn changes_of(folder: &TopicFolder, format: FolderFormat, past: Past) -> Result<&LogQuery, &'static str> {
-    match &folder.contents {
+fn changes_of(folder: &mut TopicFolder, format: FolderFormat, past: Past) -> Result<&mut LogQuery, &'static str> {
+    match &mut folder.contents {
         _ if format == FolderFormat::Files(FileFormat::Json) => Err("its files are JSON, and not Parquet"),
         Contents::Changes(table) => table.obstacle(past).map_or(Ok(table), Err),
         Contents::Rows(_) | Contents::LastChanges(_) => {

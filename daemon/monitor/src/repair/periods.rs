@@ -5,7 +5,13 @@ use crate::{control::LostFiles, monitor::idle_tables::is_of, pipeline::Chain};
 use levada_env::{Clock, RealClock, time::Duration};
 use levada_reconciler::{CompletePeriods, CopyFreshness, Sighting, TablePeriods};
 use levada_table_sync::ClockSkew;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+};
+
+/// The kind of report with which an Iceberg sink names the topic of a history that continues without some changes.
+const HISTORY_FILES_LOST: &str = "history_files_lost";
 
 /// How often the end of a continuing period is stored. A crash before a repair shortens the period by at most this.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);
@@ -50,6 +56,7 @@ impl Recorder {
         let captured: BTreeMap<_, _> = captured.map(|record| (record.table.as_str(), record)).collect();
 
         let skew = host.progress(source).map(|(_, progress)| ClockSkew::of(&progress)).unwrap_or_default();
+        let chain = Chain::of(&profile);
 
         let mut all = host.monitor.copies.periods.lock();
         let periods = all.entry(source.to_owned()).or_insert_with(|| view.notes.periods(source));
@@ -64,17 +71,24 @@ impl Recorder {
             let lacks_rows = copies.iter().any(|copy| copy.standing.content.is_incomplete());
             let emptied = if lacks_rows { emptied_topics(host, sink) } else { BTreeSet::new() };
             let lost = lacks_rows.then(|| LostFiles::of(&host.monitor, sink));
+            let losses = losses_by_topic(host, sink);
             let begins_record = !periods.knows(sink);
 
             for copy in copies {
                 let Some(record) = captured.get(copy.table.as_str()).copied() else { continue };
-                let topic = || Chain::of(&profile).route(&record.topic).unwrap_or_else(|| record.topic.clone());
 
-                let has_lost_past = !emptied.is_empty() && emptied.contains(&topic());
-                let lacks_file = lost.as_ref().is_some_and(|lost| lost.reason(Some(&copy.table), &topic()).is_some());
-                let seen =
-                    Sighting { record, standing: &copy.standing, has_lost_past, lacks_file, begins_record, skew };
-                self.is_outdated |= periods.observe(sink, &seen, topic, RealClock.wall_ms());
+                // Few sightings need the topic, and routing it may run regular expressions.
+                let topic = LazyCell::new(|| chain.route(&record.topic).unwrap_or_else(|| record.topic.clone()));
+                let seen = Sighting {
+                    record,
+                    standing: &copy.standing,
+                    has_lost_past: !emptied.is_empty() && emptied.contains(&*topic),
+                    lacks_file: lost.as_ref().is_some_and(|lost| lost.reason(Some(&copy.table), &topic).is_some()),
+                    losses: if losses.is_empty() { &[] } else { losses.get(&*topic).map_or(&[], Vec::as_slice) },
+                    begins_record,
+                    skew,
+                };
+                self.is_outdated |= periods.observe(sink, &seen, || topic.clone(), RealClock.wall_ms());
             }
         }
         Some(periods.table_count())
@@ -99,6 +113,18 @@ impl Recorder {
             notes.share(&notes.complete_times, source, periods.times(i64::MAX)).await;
         }
     }
+}
+
+/// The ids of a sink's reports that a history has lost changes. A dismissal brings none back, so it has no effect here.
+fn losses_by_topic(host: &RepairHost, sink: &str) -> BTreeMap<String, Vec<String>> {
+    let mut losses = BTreeMap::<_, Vec<_>>::new();
+
+    for report in host.view().reports.of(sink).iter().filter(|report| report.kind.name() == HISTORY_FILES_LOST) {
+        if let Some(topic) = &report.topic {
+            losses.entry(topic.clone()).or_default().push(report.id());
+        }
+    }
+    losses
 }
 
 /// The topics whose earlier changes a sink's target has lost.

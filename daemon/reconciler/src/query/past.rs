@@ -296,7 +296,7 @@ impl Reader<'_> {
             let free: Vec<_> = (1..=MAX_NUMBER).filter(|number| !is_own(&format!("{name}__{number}"))).collect();
             let listed = || free.iter().map(usize::to_string).collect::<Vec<_>>().join("|");
             let numbers = if free.len() == MAX_NUMBER { "[0-9]+".to_owned() } else { format!("({})", listed()) };
-            format!("{}(__{numbers})?", escaped(name))
+            format!("{}(__{numbers})?", regex::escape(name))
         };
         format!("(?i)^({})$", names.iter().map(pattern).collect::<Vec<_>>().join("|"))
     }
@@ -369,16 +369,4 @@ impl Reader<'_> {
 /// A name for the column of [`TYPES`] at this place in a selection.
 fn alias(place: usize) -> String {
     quoted(&format!("levada type {place}"))
-}
-
-/// A regular expression that matches only `text`.
-fn escaped(text: &str) -> String {
-    let mut pattern = String::new();
-    for character in text.chars() {
-        if character.is_ascii_punctuation() && character != '_' {
-            pattern.push('\\');
-        }
-        pattern.push(character);
-    }
-    pattern
 }

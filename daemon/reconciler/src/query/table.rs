@@ -133,6 +133,11 @@ impl LogQuery {
         self.lineage.restrict(periods);
     }
 
+    /// Shows no state from before this time, in milliseconds since the epoch.
+    pub fn begin_at(&mut self, time_ms: i64) {
+        self.lineage.since_ms = self.lineage.since_ms.max(Some(time_ms));
+    }
+
     /// Why its changes cannot show this `past`, as a clause.
     pub fn obstacle(&self, past: Past) -> Option<&'static str> {
         if self.unscanned.is_some() {
