@@ -5,7 +5,12 @@ use crate::{
     Subject, Which, error::ParseError, state::Entry,
 };
 use levada_schema_core::{MAX_PROBLEMS, Problem};
-use std::{fmt::Display, ops::ControlFlow, sync::Arc};
+use std::{
+    fmt::Display,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    ops::ControlFlow,
+    sync::Arc,
+};
 
 /// Largest schema, in bytes.
 const LARGEST: usize = 1 << 20;
@@ -232,19 +237,35 @@ impl State {
     /// The newest version with the same schema. A schema without `metadata` or `ruleSet` also matches a version that
     /// has them.
     fn find(&self, subject: &Subject, content: &Content, normalize: bool, with_deleted: bool) -> Option<SchemaVersion> {
-        let is_equivalent = |old: &Content| {
+        let hash = text_hash(&content.schema);
+        let is_equivalent = |entry: &Entry| {
             let new = content;
-            let reprinted = |old: Parsed| new.schema == if normalize { old.normalized() } else { old.canonical() };
+            let old = &entry.content;
             (old.schema_type, &old.references) == (new.schema_type, &new.references)
                 && (new.metadata.is_none() || new.metadata == old.metadata)
                 && (new.rule_set.is_none() || new.rule_set == old.rule_set)
                 // A schema that another registry stored has that registry's canonical text.
-                && (new.schema == old.schema || self.parse(old).is_ok_and(reprinted))
+                && (new.schema == old.schema || self.is_printed_as(entry, normalize, &new.schema, hash))
         };
         let shown = || self.entries(subject.as_str()).rev().filter(|(_, entry)| with_deleted || !entry.deleted);
         let exact = shown().find(|(_, entry)| *entry.content == *content);
-        let (version, entry) = exact.or_else(|| shown().find(|(_, entry)| is_equivalent(&entry.content)))?;
+        let (version, entry) = exact.or_else(|| shown().find(|(_, entry)| is_equivalent(entry)))?;
         Some(entry.version(subject.as_str(), version))
+    }
+
+    /// Whether a version prints as `text`, which has this `hash`. Each registration asks that of all versions, so only
+    /// the first one parses those that differ.
+    fn is_printed_as(&self, entry: &Entry, normalize: bool, text: &str, hash: u64) -> bool {
+        let known = &entry.text_hashes[usize::from(normalize)];
+        if known.get().is_some_and(|known| *known != hash) {
+            return false;
+        }
+
+        let Ok(parsed) = self.parse(&entry.content) else { return false };
+        let printed = if normalize { parsed.normalized() } else { parsed.canonical() };
+
+        known.get_or_init(|| text_hash(printed));
+        printed == text
     }
 
     /// Returns whether ids are being imported, and rejects what the mode does not allow.
@@ -281,6 +302,10 @@ impl State {
             _ => Ok(id),
         }
     }
+}
+
+fn text_hash(text: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(text)
 }
 
 fn invalid(schema_type: SchemaType, cause: impl Display) -> RegistryError {

@@ -4,7 +4,7 @@ use crate::{Content, Mode, Record, Reference, RegistryError, Result, Settings, S
 use serde_json::{Map, Value as Json};
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 /// Maximum number of schemas that one schema may refer to, directly or not (invariant 9).
@@ -60,6 +60,8 @@ pub(crate) struct Entry {
     pub id: i32,
     pub content: Arc<Content>,
     pub deleted: bool,
+    /// The hashes of its canonical and its normalized text, once known. Clones of the state share them.
+    pub text_hashes: Arc<[OnceLock<u64>; 2]>,
 }
 
 /// The ids of a context.
@@ -188,7 +190,8 @@ impl State {
         ids.schemas.insert(id, Arc::clone(&content));
         ids.by_guid.entry(content.guid()).or_insert(id);
         let deleted = value.get("deleted").and_then(Json::as_bool).unwrap_or(false);
-        self.subjects.entry(subject).or_default().insert(version, Entry { id, content, deleted });
+        let entry = Entry { id, content, deleted, text_hashes: Arc::default() };
+        self.subjects.entry(subject).or_default().insert(version, entry);
     }
 
     /// Removes a version, and its id if no other version has it.
