@@ -18,7 +18,10 @@ use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
 use levada_table_sync::TABLE_KEY;
 use parking_lot::Mutex;
 use serde_json::Value;
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 /// The member of the partitions in which a CDC source stores the state of its masks.
 pub(crate) const REDACTION_KEY: &str = "levada_redaction";
@@ -47,6 +50,8 @@ struct Replay {
 struct State {
     /// All stored encodings of each partition, by connector and by the partition's canonical JSON.
     connectors: HashMap<String, HashMap<String, Vec<Entry>>>,
+    /// Those of the partitions that have a delta. Each lookup checks them, and an import has a partition for every file.
+    deltas: HashMap<String, HashSet<String>>,
     next: u64,
 }
 
@@ -268,7 +273,11 @@ impl State {
     }
 
     fn lacks_base(&self, connector: &str) -> bool {
-        let mut entries = self.connectors.get(connector).into_iter().flat_map(HashMap::values).flatten();
+        let Some((partitions, deltas)) = self.connectors.get(connector).zip(self.deltas.get(connector)) else {
+            return false;
+        };
+
+        let mut entries = deltas.iter().filter_map(|name| partitions.get(name)).flatten();
         entries.any(|entry| is_delta(&entry.offset) && self.resolved(connector, entry).is_none())
     }
 
@@ -276,7 +285,9 @@ impl State {
         let Some(key) = &record.key else { return };
         let Some((connector, partition)) = record::parse_offset_key(key) else { return };
         let name = canonical(&partition);
-        let forms = self.connectors.entry(connector).or_default().entry(name).or_default();
+        let deltas = self.deltas.entry(connector.clone()).or_default();
+        let forms = self.connectors.entry(connector).or_default().entry(name.clone()).or_default();
+
         match record.value.as_deref().map(record::parse_object) {
             Some(Some(offset)) => {
                 self.next += 1;
@@ -288,6 +299,12 @@ impl State {
             }
             Some(None) => {}
             None => forms.retain(|form| form.key != *key),
+        }
+
+        if forms.iter().any(|form| is_delta(&form.offset)) {
+            deltas.insert(name);
+        } else {
+            deltas.remove(&name);
         }
     }
 }
