@@ -506,6 +506,8 @@ impl Stream {
             let Some((chore, rest)) = self.chores.split_first() else {
                 if self.is_in_transaction() || self.reads.scheduler.parts.parts().next().is_some() {
                     self.throttle.grouping.resume();
+                } else if self.held_until.is_none() {
+                    self.throttle.grouping.drained(now.elapsed);
                 }
                 if std::mem::take(&mut self.has_read) {
                     self.round_at = now.elapsed + now.elapsed.saturating_sub(self.round_at).min(MAX_STREAM_TURN);
