@@ -352,7 +352,7 @@ impl State {
 
 impl Entry {
     pub(crate) fn version(&self, subject: &str, version: i32) -> SchemaVersion {
-        let Self { id, content, deleted } = self;
+        let Self { id, content, deleted, .. } = self;
         SchemaVersion { subject: subject.to_owned(), version, id: *id, content: Arc::clone(content), deleted: *deleted }
     }
 }
