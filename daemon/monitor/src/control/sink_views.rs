@@ -64,9 +64,10 @@ impl SinkViews {
 
         let mut readable = Vec::new();
         for folder in self.folders.iter_mut().filter(|folder| folder.path.is_some()) {
+            let mut own = periods.remove(&folder.topic).unwrap_or_default();
+
             match changes_of(folder, self.format, as_of(Proof::Recorded, None)) {
                 Ok(table) => {
-                    let mut own = periods.remove(&folder.topic).unwrap_or_default();
                     table.restrict(&mut own);
                     readable.push((folder, own));
                 }
