@@ -163,8 +163,9 @@ def test_a_replication_factor_beyond_the_cluster_is_rejected_unless_the_topic_ex
         worker.delete(name)
 
 
-def test_a_sink_that_would_misread_its_source_is_rejected_or_stops_at_the_new_topic(rest, scratch, unique):
-    worker, topic, early, late = connect.Connect(rest), unique("rows"), unique("early"), unique("late")
+def test_a_sink_that_would_misread_its_source_is_rejected_or_stops_at_the_new_topic(daemons, scratch, unique):
+    node = daemons()
+    worker, topic, early, late = connect.Connect(node.rest_url), unique("rows"), unique("early"), unique("late")
     sink = connect.file_sink(scratch / "out", topic, **{"value.converter": connect.JSON, "value.converter.schemas.enable": "false"})
     assert worker.create(early, sink).status == 201
 
@@ -176,11 +177,15 @@ def test_a_sink_that_would_misread_its_source_is_rejected_or_stops_at_the_new_to
     router = {"transforms": "r", "transforms.r.type": "RegexRouter", "transforms.r.regex": ".*", "transforms.r.replacement": topic}
     assert worker.create(topic, source | router).status == 201
     assert "other values than were written" in worker.wait_for_failure(early)
-    assert not (scratch / "out").exists() or (scratch / "out").read_text() == ""
-
     assert worker.create(late, sink).status == 400
-    for name in (topic, early):
-        worker.delete(name)
+
+    # A stop removes the stored failure, so the next one is that of the restarted node.
+    worker.put(f"/connectors/{early}/stop")
+    worker.wait_for_states(early, "STOPPED")
+    node.restart()
+    worker.put(f"/connectors/{early}/resume")
+    assert "other values than were written" in worker.wait_for_failure(early)
+    assert not (scratch / "out").exists() or (scratch / "out").read_text() == ""
 
 
 def test_a_disabled_event_trigger_is_a_note(shop, scratch):

@@ -97,7 +97,9 @@ pub(super) fn convert(
     fetched: PartitionRecords,
     out: &mut SinkBlock,
 ) -> Result<bool, Unconverted> {
-    needs.admitted.lock().check(shared, &spec.options, &fetched)?;
+    if !needs.admitted.lock().check(shared, &spec.options, &fetched)? {
+        return Ok(false);
+    }
 
     let topic = Arc::clone(&fetched.partition.topic);
     let first = out.len();

@@ -59,6 +59,6 @@ pub use stored::{StoredConnector, highest_schema_id};
 pub(crate) use stored_report::StoredReport;
 pub(crate) use topic::InternalTopic;
 pub use topic::TopicSpec;
-pub use topic_claims::{TopicClaims, TopicConflict};
+pub use topic_claims::{TopicClaims, TopicConflict, TopicUse};
 pub use verification::{Flaw, LastVerification, RejectedRepair, VerifiedTable};
 pub(crate) use write_lease::{WriteLease, WriteMode, fence_producer};

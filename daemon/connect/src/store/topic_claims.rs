@@ -8,7 +8,7 @@ use super::{
     status_store::StatusStore,
 };
 use crate::profile_summary::ProfileSummary;
-use levada_bus::Result;
+use levada_bus::{BoxFuture, Result};
 use levada_connector_api::{Config, ConnectorKind, Diagnostic};
 use parking_lot::RwLock;
 use std::sync::{
@@ -19,8 +19,18 @@ use std::sync::{
 /// Finds the profile of a connector with this name and stored configuration.
 type ProfileLookup = dyn Fn(&str, &Config) -> Option<ProfileSummary> + Send + Sync;
 
-/// Finds what keeps the sink with this name from beginning with a topic.
-type ConflictLookup = dyn Fn(&str, &str) -> Option<TopicConflict> + Send + Sync;
+type ConflictLookup = dyn Fn(TopicUse) -> BoxFuture<'static, Option<TopicConflict>> + Send + Sync;
+
+/// A sink that is about to begin with a topic.
+#[derive(Debug)]
+pub struct TopicUse {
+    /// The sink.
+    pub sink: String,
+    /// The topic.
+    pub topic: String,
+    /// The connectors that have written or read the topic.
+    pub users: Vec<String>,
+}
 
 /// Another connector, together with which a sink would write wrong data.
 #[derive(Debug)]
@@ -77,8 +87,13 @@ impl TopicClaims {
         self.conflicts.get_or_init(|| lookup);
     }
 
-    pub(crate) fn conflict(&self, sink: &str, topic: &str) -> Option<TopicConflict> {
-        self.conflicts.get()?(sink, topic)
+    /// What keeps a sink from beginning with a topic. It may wait until the topic's connectors are profiled.
+    pub(crate) async fn conflict(&self, sink: &str, topic: &str) -> Option<TopicConflict> {
+        let lookup = self.conflicts.get()?;
+        let users = self.statuses.read(|all| all.users_of(topic));
+        let users = users.into_iter().map(|(connector, _)| connector).collect();
+
+        lookup(TopicUse { sink: sink.to_owned(), topic: topic.to_owned(), users }).await
     }
 
     /// A task may have to judge a source before the worker has profiled it. It then gets a guess.

@@ -5,49 +5,64 @@
 
 use super::Unconverted;
 use crate::{
-    sink_task::{SinkTaskOptions, late_start},
+    sink_task::SinkTaskOptions,
+    store::TopicConflict,
     task::{SharedTaskState, Stage},
 };
-use levada_bus::{GroupPosition, PartitionRecords};
-use levada_connector_api::{ConnectorError, TopicPartition};
+use levada_bus::{ConsumerOptions, GroupPosition, PartitionRecords};
+use levada_connector_api::ConnectorError;
+use levada_env::time::{self, Duration};
 use levada_reconciler::MAX_NOTED_TABLES;
 use std::{collections::HashSet, sync::Arc};
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The topics that one task has checked, and may write.
 #[derive(Default)]
 pub(super) struct AdmittedTopics(HashSet<Arc<str>>);
 
 impl AdmittedTopics {
+    /// Returns false if the task is asked to stop first.
     pub(super) fn check(
         &mut self,
         shared: &SharedTaskState,
         options: &SinkTaskOptions,
         fetched: &PartitionRecords,
-    ) -> Result<(), Unconverted> {
+    ) -> Result<bool, Unconverted> {
         let topic = &fetched.partition.topic;
-        let Some(first) = fetched.records.first() else { return Ok(()) };
+        let Some(first) = fetched.records.first() else { return Ok(true) };
         if self.0.contains(topic) {
-            return Ok(());
+            return Ok(true);
         }
 
-        let claims = shared.runtime.notes.topic_claims();
-        if let Some(conflict) = claims.and_then(|claims| claims.conflict(&shared.id.connector, topic)) {
-            let of_topic = |topic: &String| TopicPartition { topic: topic.as_str().into(), partition: 0 };
-            let common: Vec<_> = conflict.topics.iter().map(of_topic).collect();
-
-            // An outage must not stop a pair that has been running.
-            let positions = late_start::positions(shared, options, common.iter());
-            if positions.is_some_and(|positions| !positions.iter().any(has_written)) {
-                let error = ConnectorError::config(conflict.reason);
-                return Err(Unconverted::Rejected { offset: first.offset, stage: Stage::TaskPut, error });
-            }
+        let Some(objection) = shared.wait_or_stop(objection(shared, options, topic)) else { return Ok(false) };
+        if let Some(reason) = objection {
+            let error = ConnectorError::config(reason);
+            return Err(Unconverted::Rejected { offset: first.offset, stage: Stage::TaskPut, error });
         }
 
         if self.0.len() >= MAX_NOTED_TABLES {
             self.0.clear();
         }
         self.0.insert(Arc::clone(topic));
-        Ok(())
+        Ok(true)
+    }
+}
+
+/// Why the sink must not begin with a topic.
+async fn objection(shared: &SharedTaskState, options: &SinkTaskOptions, topic: &str) -> Option<String> {
+    let claims = shared.runtime.notes.topic_claims()?;
+    let TopicConflict { reason, topics } = claims.conflict(&shared.id.connector, topic).await?;
+    let consumer = ConsumerOptions { topics, topics_regex: None, ..options.consumer.clone() };
+
+    loop {
+        match shared.runtime.bus.group_positions(&consumer).await {
+            Ok(found) => return (!found.partitions.iter().any(has_written)).then_some(reason),
+            // An outage must neither stop a pair that has been running, nor admit one that was stopped.
+            Err(error) if error.is_retriable() => time::sleep(RETRY_DELAY).await,
+            // A pair that has been running must not need a new permission.
+            Err(_) => return None,
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use crate::{
 use levada_connect::{
     herder::{HerderError, View},
     plugin::Lifetime,
+    store::{TopicConflict, TopicUse},
     validate,
     worker::VALIDATION_LABEL,
 };
@@ -38,11 +39,21 @@ pub(crate) fn findings_on_joining(monitor: &Monitor, joining: &End) -> Vec<Diagn
 pub(crate) fn serve_conflicts(monitor: &Arc<Monitor>) {
     let weak = Arc::downgrade(monitor);
 
-    monitor.view().topic_claims.set_conflicts(Box::new(move |sink, topic| {
-        let monitor = weak.upgrade()?;
-        let profiles = &monitor.profiles;
-        pipeline::topic_conflict(&profiles.topology(), sink, topic, |profile| profiles.is_current(profile))
+    monitor.view().topic_claims.set_conflicts(Box::new(move |usage| {
+        let monitor = weak.upgrade();
+        Box::pin(async move { conflict(&*monitor?, usage).await })
     }));
+}
+
+/// A task can fetch before [`super::profiling`] has run, as after a restart, so the topic's connectors are profiled first.
+/// The others are not, because one that hangs must not hold up this sink (invariant 10).
+async fn conflict(monitor: &Monitor, TopicUse { sink, topic, users }: TopicUse) -> Option<TopicConflict> {
+    let profiles = &monitor.profiles;
+    for name in users.iter().chain([&sink]) {
+        profiles.current(name).await;
+    }
+
+    pipeline::topic_conflict(&profiles.topology(), &sink, &topic, |profile| profiles.is_current(profile))
 }
 
 /// Runs a connector's advice, which may contact its servers.
@@ -114,5 +125,28 @@ fn recheck(monitor: &Monitor, names: &BTreeSet<String>) {
 pub(crate) async fn write_findings(view: &View, name: &str, records: Vec<levada_bus::WriteRecord>) {
     if !records.is_empty() && !matches!(time::timeout(STORE_TIMEOUT, view.notes.write(records)).await, Ok(Ok(()))) {
         tracing::warn!(connector = name, "its findings could not be written to the status topic");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{testing::herder_with, tests::config};
+    use levada_connect::testing::{MemoryBus, options};
+
+    #[tokio::test]
+    async fn after_a_restart_a_topic_is_judged_only_once_its_connectors_are_profiled() {
+        let bus = MemoryBus::new();
+        let (first, _) = herder_with(&bus, options()).await;
+        let sink = [("connector.class", "FakeSink"), ("topics", "orders")];
+        for (name, keys) in [("shop", &[][..]), ("other", &[]), ("lake", &sink)] {
+            first.connectors.create(name, &config(name, keys), None).await.unwrap();
+        }
+
+        let (restarted, _) = herder_with(&bus, options()).await;
+        let usage = TopicUse { sink: "lake".to_owned(), topic: "orders".to_owned(), users: vec!["shop".to_owned()] };
+        assert!(conflict(&restarted.monitor, usage).await.is_none());
+
+        assert_eq!(restarted.monitor.profiles.unprofiled(), ["other"]);
     }
 }
