@@ -4,6 +4,7 @@ import json
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
+import admin
 import levada
 import postgres
 from test_verify import Pipeline
@@ -57,6 +58,15 @@ def commit_as_application(pipe, table):
     reader.close()
 
 
+def expire_first_record(pipe, table):
+    topic = f"shop.public.{table}"
+    levada.wait_for(lambda: admin.committed(pipe.node.bootstrap, "connect-sink", topic).get(0, 0) > 0, 60, "the sink commits")
+
+    client = admin.client(pipe.node.bootstrap)
+    for deletion in client.delete_records([TopicPartition(topic, 0, 1)]).values():
+        deletion.result()
+
+
 def resync(pipe, code, *words):
     done = pipe.cli("resync", "source", *words)
     assert done.returncode == code, done.stdout + done.stderr
@@ -70,10 +80,12 @@ def test_migrations_are_followed_or_reported_across_a_crash_until_they_are_resyn
 
     followed = {
         "stamped": ("ALTER TABLE stamped ADD at timestamptz NOT NULL DEFAULT now(); INSERT INTO stamped VALUES (9)", "id, at"),
+        "trimmed": ("UPDATE trimmed SET n = 0; TRUNCATE trimmed; INSERT INTO trimmed VALUES (9)", "id"),
         "truncated": ("TRUNCATE truncated; INSERT INTO truncated VALUES (9)", "id")}
     migrations = {
         "renamed": ("ALTER TABLE renamed RENAME a TO b", "id, b"),
         "scaled": ("ALTER TABLE scaled ALTER n TYPE int USING n * 100", "id, n"),
+        "expired": ("TRUNCATE expired; INSERT INTO expired VALUES (9)", "id"),
         "emptied": ("TRUNCATE emptied; INSERT INTO emptied VALUES (9)", "id"),
         "swapped": ("CREATE TABLE x (LIKE swapped INCLUDING ALL); INSERT INTO x VALUES (7); DROP TABLE swapped; ALTER TABLE x RENAME TO swapped", "id")}
     create(pipe, *followed, *migrations)
@@ -81,6 +93,8 @@ def test_migrations_are_followed_or_reported_across_a_crash_until_they_are_resyn
     pipe.copy(**SINK)
     wait_for_copies(pipe, *followed, *migrations)
     commit_as_application(pipe, "emptied")
+    expire_first_record(pipe, "trimmed")
+    expire_first_record(pipe, "expired")
     pipe.rest.put("/connectors/source/stop")
     pipe.rest.wait_for_states("source", "STOPPED")
     assert "is STOPPED" in resync(pipe, 1, "renamed")
@@ -89,6 +103,7 @@ def test_migrations_are_followed_or_reported_across_a_crash_until_they_are_resyn
     levada.wait_for(lambda: all(map(is_equal, followed)), 90, lambda: f"the copies follow: {reports(pipe)}")
     levada.wait_for(lambda: set(reports(pipe)) == set(migrations), 90, lambda: f"their reports end: {reports(pipe)}")
     levada.wait_for(lambda: outdated(pipe) == set(migrations), 90, lambda: f"all are reported: {reports(pipe)}")
+    assert pipe.target("SELECT id FROM expired ORDER BY id").split() == ["1", "9"], "only a row without a record stays"
     pipe.node.kill9()
     pipe.node.start()
     levada.wait_for(lambda: outdated(pipe) == set(migrations) and health(pipe)["health"] == "DEGRADED", 60, lambda: f"they last: {health(pipe)}")

@@ -18,22 +18,28 @@ const PROBES: u64 = 8;
 /// A Bloom filter of the keys of some topics.
 pub(crate) struct WrittenKeys {
     filter: Vec<u64>,
-    /// The topics that have lost their first records. They are not read.
-    incomplete: BTreeSet<Arc<str>>,
+    /// The topics that have lost their first records, and whose sink has `preset=mirror`. Such a sink shares its tables with
+    /// no other, so all their rows count as the source's, and the topics are not read.
+    trusted: BTreeSet<Arc<str>>,
 }
 
 impl WrittenKeys {
-    /// Reads `topics` from their beginning.
+    /// Reads the records that `topics` still have.
     pub(crate) fn read(topics: &BTreeSet<Arc<str>>, sink: &Sink<'_>, log: Log<'_>) -> Result<Self> {
         let mut positions = log.host.positions()?;
         positions.retain(|position| topics.contains(&position.partition.topic));
-        let trimmed = positions.iter().filter(|position| position.start > 0);
-        let incomplete: BTreeSet<_> = trimmed.map(|position| Arc::clone(&position.partition.topic)).collect();
-        positions.retain(|position| !incomplete.contains(&position.partition.topic));
+
+        let trusted = positions.iter().filter(|position| position.start > 0 && sink.host.is_mirror());
+        let trusted: BTreeSet<_> = trusted.map(|position| Arc::clone(&position.partition.topic)).collect();
+        positions.retain(|position| !trusted.contains(&position.partition.topic));
+
+        let records: i64 = positions.iter().map(|position| position.end - position.start).sum();
+        let words = (records / 2).clamp(WORDS.0, WORDS.1);
+        let mut keys = Self { filter: vec![0; words as usize], trusted };
+
+        let starts: Offsets = positions.iter().map(|position| (position.partition.clone(), position.start)).collect();
         let ends: Offsets = positions.into_iter().map(|position| (position.partition, position.end)).collect();
-        let words = (ends.values().sum::<i64>() / 2).clamp(WORDS.0, WORDS.1);
-        let mut keys = Self { filter: vec![0; words as usize], incomplete };
-        log.read(&Offsets::new(), &ends, |fetched| {
+        log.read(&starts, &ends, |fetched| {
             for raw in &fetched.records {
                 for (word, mask) in keys.bits(sink, &fetched.partition.topic, raw)?.into_iter().flatten() {
                     keys.filter[word] |= mask;
@@ -44,12 +50,13 @@ impl WrittenKeys {
         Ok(keys)
     }
 
-    /// Whether the row with this record's key counts as the source's. If its topic cannot show that, only the rows of a sink
-    /// with `preset=mirror` do, because such a sink shares its tables with no other.
+    /// Whether the row with this record's key counts as the source's. Outside a mirror, one whose records have all expired
+    /// does not, because it looks like a row of another writer.
     pub(crate) fn contains(&self, sink: &Sink<'_>, (partition, raw): &Wire) -> Result<bool> {
-        if self.incomplete.contains(&partition.topic) {
-            return Ok(sink.host.is_mirror());
+        if self.trusted.contains(&partition.topic) {
+            return Ok(true);
         }
+
         let bits = self.bits(sink, &partition.topic, raw)?;
         Ok(bits.is_some_and(|mut bits| bits.all(|(word, mask)| self.filter[word] & mask != 0)))
     }
