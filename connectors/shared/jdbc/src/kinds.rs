@@ -46,8 +46,8 @@ levada_connector_api::declare_kinds! {
     pub(crate) QUERY_LIMITED = "query_limited", MissingData, WithCondition => Rejected | AcceptedWith("losses.allowed");
 
     /// Two topics get the same table name, so their rows overwrite each other if their keys are equal. The second topic's
-    /// records are rejected, unless `losses.allowed` has `shared_table` or the key names the topic. Add `${source.schema}`
-    /// or `${source.db}` to the table's name, unless the keys are distinct.
+    /// records are rejected, unless `losses.allowed` has `shared_table` or the key names the topic. A constant name is
+    /// checked only for CDC topics. Add `${source.schema}` or `${source.db}` to the table's name, unless the keys are distinct.
     pub(crate) SHARED_TABLE = "shared_table", WrongData, WithCondition => AcceptedWith("losses.allowed");
 
     /// With `schemaless.schema.infer`, a text column receives numbers, booleans or objects, and stores them as text.

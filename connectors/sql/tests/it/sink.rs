@@ -18,6 +18,7 @@ scenarios!(
     stores_plain_json,
     keeps_a_null_out_of_a_required_column,
     rejects_the_second_topic_of_a_table,
+    gives_a_constant_name_to_only_one_cdc_topic,
     rejects_an_srid_that_its_column_would_drop,
     rejects_a_timestamp_for_a_numeric_column,
 );
@@ -264,6 +265,37 @@ fn rejects_the_second_topic_of_a_table(database: &Database) {
     };
     start(&[], &group).put(&[keyed("north"), keyed("south")]).unwrap();
     assert_eq!(database.sql("SELECT count(*) FROM t"), ["2"]);
+}
+
+fn gives_a_constant_name_to_only_one_cdc_topic(database: &Database) {
+    let partitions = ["north", "south"].map(|topic| TopicPartition { topic: topic.into(), partition: 0 });
+    let plain = |topic: &str, offset| SinkRecord { topic: topic.into(), ..row(offset, 1, topic) };
+    let captured = |topic: &str| {
+        let record = plain(topic, 0);
+        let schema = Schema::clone(record.key_schema.as_ref().unwrap()).named("shop.public.orders.Key");
+        SinkRecord { key_schema: Some(Arc::new(schema)), ..record }
+    };
+    let start = |group: &GroupOffsets| {
+        let config = database.config(&[&UPSERT[..], &CREATE, &[("table.name.format", "t")]].concat());
+        let sink = SinkRun::start(&mut *confluent(), config, &partitions, group).unwrap();
+        sink.context.tolerate_errors();
+        sink
+    };
+
+    let mut group = GroupOffsets::new();
+    let mut sink = start(&group);
+    sink.put(&[captured("north")]).unwrap();
+    sink.commit(&mut group).unwrap();
+    sink.stop();
+
+    let mut sink = start(&group);
+    sink.put(&[captured("south")]).unwrap();
+    assert_rejected(&sink, &[(0, "topics north and south")]);
+    assert_eq!(database.sql("SELECT * FROM t"), ["1|north"]);
+
+    // An application's topics may describe the same rows.
+    start(&GroupOffsets::new()).put(&[plain("north", 1), plain("south", 1)]).unwrap();
+    assert_eq!(database.sql("SELECT * FROM t"), ["1|south"]);
 }
 
 fn rejects_an_srid_that_its_column_would_drop(database: &Database) {

@@ -1,11 +1,12 @@
 //! Keeps the keyed rows of two topics out of one table, if a name such as `${source.table}` or a router sends them there.
 //!
 //! The first topic holds the table. The metadata of its committed offsets says so, which decides again after a restart.
-//! A constant name is the user's own choice of one table, and is not checked.
+//! A name that the user has given several topics says that they share their keys. That is not believed of CDC topics, because
+//! each of their tables has keys of its own.
 
 use super::{Settings, columns::Mismatch, naming::TableName};
 use crate::{LOSSES_KEY, Loss, kinds::SHARED_TABLE};
-use levada_connector_api::{Committed, Diagnostic, SinkRecord};
+use levada_connector_api::{Committed, Diagnostic, Schema, SinkRecord};
 use levada_connector_support::{TypingRule, problems::Problems};
 use std::{collections::HashMap, sync::Arc};
 
@@ -41,7 +42,7 @@ impl SharedTables {
             return Ok(());
         }
 
-        if has_derived_name(settings, record) {
+        if needs_own_table(settings, record) {
             let name = table.to_string();
             match self.holders.get(&name).filter(|holder| *holder != topic) {
                 None => self.hold(settings, name, record),
@@ -62,7 +63,7 @@ impl SharedTables {
         }
 
         // A name that is just the topic's rarely collides, so its offsets stay as other tools know them.
-        let may_collide = settings.naming.by_record() || record.topic != *topic;
+        let may_collide = settings.naming.by_record() || record.topic != *topic || has_given_name(settings, record);
         if may_collide && !settings.losses.allows(Loss::SharedTable) {
             self.stored.insert(Arc::clone(topic), table.clone());
         }
@@ -90,9 +91,23 @@ impl SharedTables {
 }
 
 /// Presets have guards of their own.
-fn has_derived_name(settings: &Settings, record: &SinkRecord) -> bool {
+fn needs_own_table(settings: &Settings, record: &SinkRecord) -> bool {
     let has_preset = settings.mirror.is_some() || settings.typing == TypingRule::Preset;
-    !has_preset && settings.naming.only_table().is_none() && !settings.naming.maps(&record.topic)
+    !has_preset && (!has_given_name(settings, record) || is_from_cdc(record))
+}
+
+/// Whether the configuration spells out the record's table.
+fn has_given_name(settings: &Settings, record: &SinkRecord) -> bool {
+    settings.naming.only_table().is_some() || settings.naming.maps(&record.topic)
+}
+
+/// A CDC source names its schemas after the table. A flattened event keeps only that of its key, and a truncation has no key.
+fn is_from_cdc(record: &SinkRecord) -> bool {
+    let is_named = |schema: Option<&Schema>, suffix| {
+        schema.and_then(|it| it.name.as_deref()).is_some_and(|it| it.ends_with(suffix))
+    };
+
+    is_named(record.key_schema.as_deref(), ".Key") || is_named(record.value_schema.as_deref(), ".Envelope")
 }
 
 /// Rejects the second topic of a table, or reports it if the user allows that.
