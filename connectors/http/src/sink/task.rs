@@ -46,6 +46,8 @@ struct Running {
     plan: Option<Plan>,
     /// Whether records have been put, whose requests show the state of the server.
     has_had_records: bool,
+    /// The topics that its records will have. `None` if a transform may change them.
+    topics: Option<Vec<Arc<str>>>,
 }
 
 impl HttpSinkTask {
@@ -69,14 +71,26 @@ impl SinkTask for HttpSinkTask {
         let runtime =
             runtime.map_err(|error| ConnectorError::retriable("cannot start the async runtime").caused_by(error))?;
         let sender = Sender::new(settings)?;
-        self.running =
-            Some(Running { runtime, context, sender, origins: Origins::default(), plan: None, has_had_records: false });
+        let has_transforms = config.get("transforms").is_some_and(|aliases| !aliases.trim().is_empty());
+
+        self.running = Some(Running {
+            runtime,
+            context,
+            sender,
+            origins: Origins::default(),
+            plan: None,
+            has_had_records: false,
+            topics: (!has_transforms).then(Vec::new),
+        });
         Ok(())
     }
 
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
-        if let Some(Running { context, sender, origins, .. }) = &mut self.running {
+        if let Some(Running { context, sender, origins, topics, .. }) = &mut self.running {
             origins.restore(&sender.settings, added);
+            if let Some(topics) = topics {
+                *topics = owned.iter().map(|owned| Arc::clone(&owned.topic)).collect();
+            }
 
             let id = |owned: &TopicPartition| Some((Arc::clone(&owned.topic), context.topic_id(&owned.topic)?));
             sender.ids.topics = owned.iter().filter_map(id).collect();
@@ -133,10 +147,12 @@ impl SinkTask for HttpSinkTask {
 
 impl Running {
     fn reach_server(&self) -> Result<()> {
-        match reachability::address(&self.sender.settings) {
-            Some(address) if !self.has_had_records => self.runtime.block_on(reachability::connect(&address)),
-            _ => Ok(()),
+        if self.has_had_records {
+            return Ok(());
         }
+
+        let addresses = reachability::addresses(&self.sender.settings, self.topics.as_deref().unwrap_or_default());
+        self.runtime.block_on(reachability::check(&addresses))
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {

@@ -101,9 +101,14 @@ impl Template {
         }
     }
 
-    /// The text before the first placeholder.
-    pub(super) fn fixed_start(&self) -> &str {
-        if let Some(Part::Text(text)) = self.0.first() { text } else { "" }
+    /// A URL up to its first placeholder of a record's key or fields, which includes [its host](Self::check_url).
+    pub(super) fn start_for(&self, topic: &str) -> String {
+        let text = |part: &Part| match part {
+            Part::Text(fixed) => Some(fixed.clone()),
+            Part::Topic => Some(utf8_percent_encode(topic, ENCODED).to_string()),
+            Part::Key | Part::PlainKey | Part::KeyField(_) | Part::Field(_) => None,
+        };
+        self.0.iter().map_while(text).collect()
     }
 
     pub(crate) fn has_topic(&self) -> bool {

@@ -5,7 +5,11 @@ use crate::{
     sink::world as sinks,
     source::world as sources,
 };
-use levada_connector_api::{Config, ConfigDef, extension::Extension};
+use levada_connector_api::{
+    Config, ConfigDef, TopicPartition,
+    extension::Extension,
+    testkit::{GroupOffsets, SinkRun},
+};
 use levada_table_sync::CheckTarget;
 
 /// Errors and advice as `key: text`.
@@ -105,4 +109,25 @@ fn an_idle_sink_checks_its_server_without_a_request() {
 
     let error = check(&format!("http://127.0.0.1:{}", levada_test_ports::free_port())).unwrap_err();
     assert!(error.to_string().contains("can't be reached"), "{error}");
+}
+
+#[test]
+fn an_idle_sink_checks_the_hosts_that_its_topics_name() {
+    let check = |port: &str, more: &[(&str, &str)]| {
+        let config = sinks::config(sinks::CONFLUENT, &format!("http://${{topic}}:{port}/${{key}}"), more);
+        let partitions = [TopicPartition { topic: "127.0.0.1".into(), partition: 0 }];
+        let run = SinkRun::start(&mut *sinks::connector(sinks::CONFLUENT), config, &partitions, &GroupOffsets::new());
+        let run = run.unwrap();
+        CheckTarget {}.call(|name, request| run.task.extension(name, request))
+    };
+
+    let server = Server::start(|_, _| Reply::new(200, ""));
+    assert_eq!(check(server.url.rsplit(':').next().unwrap(), &[]).unwrap(), Some(true));
+
+    let closed = levada_test_ports::free_port().to_string();
+    let error = check(&closed, &[]).unwrap_err();
+    assert!(error.to_string().contains(&format!("127.0.0.1:{closed} can't be reached")), "{error}");
+
+    // A router may send the records to other hosts.
+    assert_eq!(check(&closed, &[("transforms", "route")]).unwrap(), Some(true));
 }
