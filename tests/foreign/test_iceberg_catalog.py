@@ -512,6 +512,30 @@ def test_a_hadoop_catalog_on_s3_survives_lost_responses_and_uploads_in_parts(sin
         sink.delete()
 
 
+def test_an_idle_sink_reports_denied_writes_and_needs_no_permission_to_abort(sinks, on_s3):
+    denied = set()
+
+    def handle(request):
+        if request.method in denied:
+            return Response(403, b"<Error><Code>AccessDenied</Code><Message>no</Message></Error>")
+        return request.forward()
+
+    def health():
+        return sink.worker.get(f"/v1/connectors/{sink.name}/health").body
+
+    with proxy(on_s3.s3, handle) as endpoint:
+        sink = sinks(Warehouse(f"s3://{BUCKET}/denied", s3=on_s3.s3), partitions=1).start({"iceberg.catalog.s3.endpoint": endpoint})
+        sink.write(rows([1]))
+
+        denied.update(["PUT", "POST", "DELETE"])
+        sink.worker.call("POST", f"/connectors/{sink.name}/tasks/0/restart")
+        levada.wait_for(lambda: "s3:PutObject" in str(health()["causes"]), 60, health)
+
+        denied.difference_update(["PUT", "POST"])
+        levada.wait_for(lambda: health()["health"] == "HEALTHY", 60, health)
+        sink.delete()
+
+
 def test_a_hadoop_catalog_sends_no_dot_segment(sinks, tmp_path):
     rejected = []
 

@@ -72,6 +72,11 @@ impl Table {
         self.properties().target_file_bytes().unwrap_or(u64::MAX)
     }
 
+    /// Fails if the storage would deny a new data file. It creates none.
+    pub fn check_writing(&self) -> Result<(), StorageError> {
+        self.storage.check_writing(&self.properties().directory(&self.metadata.location, "data"))
+    }
+
     /// Begins a data file.
     pub fn data_writer(&self, schema: &Schema, spec_id: i32, partition: Partition) -> Result<DataWriter> {
         schema.validate()?;

@@ -163,6 +163,11 @@ impl TableSink {
         self.target.is_some()
     }
 
+    /// The table as it was last loaded, unless its metadata has been released.
+    pub(crate) fn loaded(&self) -> Option<&levada_iceberg::Table> {
+        self.target.as_ref()?.table.as_ref()
+    }
+
     pub(crate) fn buffered_bytes(&self) -> usize {
         self.target.as_ref().map_or(0, |target| target.buffer.memory_bytes())
     }

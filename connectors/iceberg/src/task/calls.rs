@@ -29,6 +29,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The most tables whose storage is tried for writes at a task's start.
+const MAX_TRIED_TABLES: usize = 4;
+
 /// A task that may not be started yet.
 #[derive(Default)]
 pub(crate) struct IcebergTask {
@@ -75,7 +78,26 @@ fn has_checked_target(running: &Running) -> Result<bool> {
         running.services.catalog.check()?;
         running.problems.set("request", Vec::new());
     }
+
+    check_writing(running)?;
     Ok(true)
+}
+
+/// Fails if the storage denies writes, which would otherwise show only at the first commit. The denial of a single table
+/// is left to that table's commit, which stops no other.
+fn check_writing(running: &Running) -> Result<()> {
+    if running.snapshots > 0 {
+        return Ok(());
+    }
+
+    let mut denial = None;
+    for table in running.tables.values().filter_map(|lane| lane.table.loaded()).take(MAX_TRIED_TABLES) {
+        match table.check_writing() {
+            Ok(()) => return Ok(()),
+            Err(error) => denial = Some(error),
+        }
+    }
+    denial.map_or(Ok(()), |error| Err(error.into()))
 }
 
 impl SinkTask for IcebergTask {

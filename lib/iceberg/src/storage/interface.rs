@@ -40,6 +40,11 @@ pub trait Storage: Debug + Send + Sync {
         Vec::new()
     }
 
+    /// Fails if a new file in a directory would be denied. It creates none, and ignores any other error.
+    fn check_writing(&self, _directory: &str) -> Result<(), StorageError> {
+        Ok(())
+    }
+
     /// Fails if the files in a directory could not be deleted now. Only an object store is tried.
     fn check_deletion(&self, _directory: &str) -> Result<(), StorageError> {
         Ok(())

@@ -7,7 +7,7 @@ use super::{
 };
 use bytes::Bytes;
 use rustix::{
-    fs::{CWD, OFlags, RenameFlags, renameat_with},
+    fs::{Access, AtFlags, CWD, OFlags, RenameFlags, accessat, renameat_with},
     io::Errno,
 };
 use std::{
@@ -161,6 +161,18 @@ impl Storage for LocalStorage {
 
     fn size(&self, location: &str) -> Result<u64, StorageError> {
         self.at(location, |path| Ok(self.open(path)?.1))
+    }
+
+    fn check_writing(&self, directory: &str) -> Result<(), StorageError> {
+        self.at(directory, |path| {
+            (self.access.check)(path)?;
+
+            let existing = path.ancestors().find(|path| path.exists()).unwrap_or(path);
+            match accessat(CWD, existing, Access::WRITE_OK, AtFlags::EACCESS) {
+                Err(denial @ (Errno::ACCESS | Errno::ROFS)) => Err(denial.into()),
+                Ok(()) | Err(_) => Ok(()),
+            }
+        })
     }
 
     fn delete(&self, location: &str) -> Result<(), StorageError> {

@@ -10,7 +10,9 @@ use super::{
 };
 use bytes::Bytes;
 use levada_clouds::Cloud;
-use levada_store::{Access, Cleanup, ErrorKind, NextPage, Observer, OpenUpload, Store, WriteOptions, try_deleting};
+use levada_store::{
+    Access, Cleanup, ErrorKind, NextPage, Observer, OpenUpload, Permission, Store, WriteOptions, try_deleting,
+};
 use std::{
     io::{self, Write},
     mem,
@@ -136,6 +138,17 @@ impl Storage for ObjectStorage {
 
         let errors = Access::Delete(&options).check(&*store, &*observer, &key);
         errors.iter().map(|error| translate(directory, error)).collect()
+    }
+
+    fn check_writing(&self, directory: &str) -> Result<(), StorageError> {
+        // A policy may allow only the names of data files.
+        let object = self.object(&format!("{directory}/levada-check.parquet"))?;
+
+        // A writer needs no permission to abort the upload with which it is tried.
+        match object.store.try_writing(&*object.observer, &object.key, &object.options) {
+            Err(error) if error.kind() == ErrorKind::Denied(Permission::Write) => Err(translate(directory, &error)),
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     fn check_deletion(&self, directory: &str) -> Result<(), StorageError> {

@@ -66,6 +66,10 @@ impl Storage for Router {
         self.of(directory).map_or_else(|error| vec![error], |storage| storage.missing_permissions(directory))
     }
 
+    fn check_writing(&self, directory: &str) -> Result<(), StorageError> {
+        self.of(directory)?.check_writing(directory)
+    }
+
     fn check_deletion(&self, directory: &str) -> Result<(), StorageError> {
         self.of(directory)?.check_deletion(directory)
     }
