@@ -57,25 +57,52 @@ def test_a_stopped_sink_keeps_its_records_across_a_restart(daemons, scratch):
     hold_until_resumed(node, node.restart, scratch / "out", 1)
 
 
-@pytest.mark.slow
-def test_all_replicas_hold_the_records_until_they_are_written(tmp_path):
-    def restart():
-        for node in cluster.nodes.values():
-            node.restart()
-            cluster.wait_until_whole()
-
+@pytest.fixture
+def growing(tmp_path):
     cluster = Cluster(tmp_path)
     try:
-        first = cluster.add(1, ["--set", *SETTINGS])
-        for number in (2, 3):
-            cluster.add(number, ["--join", first.bootstrap, "--set", *SETTINGS])
-        cluster.wait_until_whole()
-
-        worker = hold_until_resumed(first, restart, tmp_path / "out", 3)
-        worker.put("/connectors/copy/stop")
-        wait_for_deletion(first, "held")
+        cluster.add(1, ["--set", *SETTINGS])
+        yield cluster
     finally:
         cluster.end()
+
+
+def grow_to_three(cluster):
+    for number in (2, 3):
+        cluster.add(number, ["--join", cluster.nodes[1].bootstrap, "--set", *SETTINGS])
+    cluster.wait_until_whole()
+
+
+def test_each_replica_keeps_the_segment_that_a_sink_needs(growing, tmp_path):
+    def first_segments(topic):
+        return [path for node in growing.nodes.values() for path in node.data_dir.glob(f"log/{topic}-0/{0:020}.log")]
+
+    first = growing.nodes[1]
+    worker = connect.Connect(first.rest_url)
+    assert worker.create("copy", connect.file_sink(tmp_path / "out", "held"), initial_state="STOPPED").status == 201
+    grow_to_three(growing)
+    for topic in ("held", "unread"):
+        assert worker.call("POST", "/v1/topics", {"name": topic, "partitions": 1, "replication_factor": 3}).status == 201
+    levada.wait_for(lambda: len(first_segments("unread")) == 3, 60, "each node has a replica")
+
+    produce_expired(first, "held")
+    produce_expired(first, "unread")
+    levada.wait_for(lambda: not first_segments("unread"), 60, "retention has run on each node")
+    assert [path.stat().st_size > 0 for path in first_segments("held")] == [True] * 3
+
+
+@pytest.mark.slow
+def test_all_replicas_hold_the_records_until_they_are_written(growing, tmp_path):
+    def restart():
+        for node in growing.nodes.values():
+            node.restart()
+            growing.wait_until_whole()
+
+    grow_to_three(growing)
+    first = growing.nodes[1]
+    worker = hold_until_resumed(first, restart, tmp_path / "out", 3)
+    worker.put("/connectors/copy/stop")
+    wait_for_deletion(first, "held")
 
 
 @pytest.mark.slow
