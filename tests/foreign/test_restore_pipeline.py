@@ -139,6 +139,7 @@ def test_no_change_is_lost_with_all_disks(
     assert [operation for operation, _ in found if operation in "rt"] == ["r"] * 100, "no table was read again"
     assert found.count(("u", repeated)) == 2, "the files were ahead of the checkpoint"
     assert found.count(("u", key)) == 1
+    assert len(problems(rest, "lake", "repeated_changes")) == 1
 
 
 def test_commits_that_the_database_lost_in_the_same_outage_are_reported(

@@ -1,6 +1,6 @@
 //! Serves `/v1/backups` from the node's broker.
 
-use super::suspension::{lost_changes, still_stopped};
+use super::suspension::{Reports, lost_changes, still_stopped};
 use levada_broker::{
     Broker,
     checkpoint::CheckpointError,
@@ -9,6 +9,7 @@ use levada_broker::{
 use levada_client::BoxFuture;
 use levada_connect::{herder::HerderHandle, store::TargetState};
 use levada_env::time::{Duration, sleep};
+use levada_monitor::monitor::Monitor;
 use levada_rest::{Backups, RestError};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -16,8 +17,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 const ROLLBACK_POLL: Duration = Duration::from_secs(1);
 
-pub(super) fn routes(broker: Broker, herder: HerderHandle) -> Arc<dyn Backups> {
-    Arc::new(NodeBackups { broker, herder })
+pub(super) fn routes(broker: Broker, monitor: Arc<Monitor>) -> Arc<dyn Backups> {
+    Arc::new(NodeBackups { broker, herder: monitor.herder().clone(), reports: Reports::new(monitor) })
 }
 
 /// Writes a checkpoint after each change of the connectors. A restore of an earlier one would undo a mask, or leave a
@@ -88,6 +89,7 @@ async fn stop_all(herder: &HerderHandle, stopped: &mut Vec<(String, bool)>) -> b
 struct NodeBackups {
     broker: Broker,
     herder: HerderHandle,
+    reports: Arc<Reports>,
 }
 
 fn failed(error: CheckpointError) -> RestError {
@@ -131,6 +133,8 @@ impl Backups for NodeBackups {
             if let Some(lost) = lost_changes(&suspension, &held).next() {
                 return Err(RestError::new(StatusCode::BAD_REQUEST, format!("{} {}", lost.message, lost.advice)));
             }
+
+            self.reports.remember_repeats(&suspension, held.keys().cloned().collect()).await;
             for (name, was_paused) in &held {
                 if *was_paused {
                     self.herder.pause(name).await?;

@@ -252,7 +252,7 @@ impl Node {
             log_health,
             metrics: page,
             cluster_health: cluster_health::report(own_broker, None, Some(monitor.clone())),
-            backups: broker.clone().map(|broker| backups::routes(broker, herder.clone())),
+            backups: broker.clone().map(|broker| backups::routes(broker, monitor.clone())),
             version: CONNECT_VERSION.to_owned(),
             commit: format!("levada-{}", env!("CARGO_PKG_VERSION")),
             settings: crate::config::redacted_settings(&settings).into(),

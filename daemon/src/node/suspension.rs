@@ -130,6 +130,14 @@ impl Reports {
         problems
     }
 
+    /// Stores what the reports of the `stopped` connectors say about repeated changes, because they end with the suspension.
+    pub(super) async fn remember_repeats(&self, suspension: &Suspension, stopped: Vec<String>) {
+        let outcomes = self.check(suspension, stopped).await.into_iter();
+        let found = outcomes.map(|(name, outcome)| (name, outcome.and_then(Result::ok).unwrap_or(Divergence::Unknown)));
+
+        RestoreCheck::report_repeats(&self.monitor, &found.collect());
+    }
+
     /// Starts the checks that are missing or outdated. The outcome is `None` for those that do not end in time.
     async fn check(&self, suspension: &Suspension, names: Vec<String>) -> Vec<(String, Option<Outcome>)> {
         let check =

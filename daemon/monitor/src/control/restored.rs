@@ -1,10 +1,10 @@
-//! Compares the offsets of a restored connector with its source or target, which was not restored with it. It only reads.
+//! Compares the offsets of a restored connector with its source or target, which was not restored with it.
 
 use crate::monitor::Monitor;
 use levada_bus::BoxFuture;
-use levada_connect::{herder::HerderError, plugin::Factory, sink_task::SinkTaskOptions};
+use levada_connect::{herder::HerderError, kinds::REPEATED_CHANGES, plugin::Factory, sink_task::SinkTaskOptions};
 use levada_connector_api::{
-    Config, ConnectorKind, TopicPartition,
+    Config, ConnectorKind, Diagnostic, TopicPartition,
     verify::{LostPosition, Written},
 };
 use std::{
@@ -79,6 +79,29 @@ impl RestoreCheck {
         })
     }
 
+    /// Stores a report for each sink that may append changes a second time once its CDC source resumes (invariant 17).
+    pub fn report_repeats(monitor: &Monitor, found: &BTreeMap<String, Divergence>) {
+        let view = monitor.view();
+        let resends = |source: &String| {
+            let has_position = !matches!(found.get(source), Some(Divergence::PositionGone(_)));
+            has_position && monitor.profiles.cdc_prefix(source).is_some()
+        };
+
+        for (sink, divergence) in found {
+            if view.is_mirror(sink) || !may_append_twice(monitor, sink, divergence) {
+                continue;
+            }
+            let Some(source) = monitor.profiles.known_sources(sink).into_iter().find(resends) else { continue };
+
+            let note = Diagnostic::note(format!(
+                "since the cluster was restored, source {source} sends changes again, so the target may have them twice; \
+                 before you count or sum changes, remove the rows that differ only in their offset"
+            ));
+            let occurrence = view.events.clock.wall_ms().to_string();
+            view.reports.put(sink, &note.with_kind(REPEATED_CHANGES).with_occurrence(occurrence));
+        }
+    }
+
     async fn of_source(&self, name: &str) -> Result<Divergence, HerderError> {
         let offsets = self.monitor.herder.offset_store.all(name).await?;
         let read = move |factory: &Factory, config: &Config, _: &_| {
@@ -87,5 +110,18 @@ impl RestoreCheck {
             Ok(Some(check.lost_position(&offsets)?.map_or(Divergence::None, Divergence::PositionGone)))
         };
         Ok(self.monitor.herder.call_connector(name, read).await?.unwrap_or(Divergence::Unknown))
+    }
+}
+
+fn may_append_twice(monitor: &Monitor, sink: &str, divergence: &Divergence) -> bool {
+    if monitor.profiles.row_handling(sink).keeps_current_rows {
+        return false;
+    }
+
+    let is_history = monitor.profiles.is_change_log(sink);
+    match divergence {
+        Divergence::TargetAhead { is_keyed, .. } => is_history || !is_keyed,
+        Divergence::Unknown => is_history,
+        Divergence::None | Divergence::PositionGone(_) => false,
     }
 }
