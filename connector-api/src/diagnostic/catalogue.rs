@@ -42,6 +42,11 @@ pub enum Instead {
     Rejected,
     /// The data is written, but only if the user has set this key.
     AcceptedWith(&'static str),
+    /// The target keeps the rows that it has, until a user runs the command in the report. After [`Self::Repaired`], that
+    /// holds where an automatic repair would be unsafe or has failed.
+    AwaitsCommand,
+    /// The data is written, because nothing shows whether it is wrong. The text continues "Levada cannot know".
+    CannotKnow(&'static str),
 }
 
 /// All rules of one kind of diagnostic.

@@ -5,9 +5,9 @@ levada_connector_api::declare_kinds! {
     includes = [levada_table_sync::kinds::TABLE, levada_converters::kinds::TABLE];
 
     /// A stream application has missed rows or columns of a topic, or could not count them once and in order, so its
-    /// results can be wrong. The worker has missing rows sent again if all consumers allow it. Otherwise follow the
-    /// report.
-    pub APPLICATION_INCOMPLETE = "application_incomplete", WrongData, AtDismissal => Repaired;
+    /// results can be wrong. The worker has missing rows sent again if all consumers allow it. Otherwise run the
+    /// `levada resync` or the reset in the report. Nothing restores the lost events of a stream.
+    pub APPLICATION_INCOMPLETE = "application_incomplete", WrongData, AtDismissal => Repaired | AwaitsCommand;
 
     /// A stream application is minutes behind its input, or has waited that long for its source to finish reading a
     /// table. Its results are late. Check the source's health and the application's log.
@@ -70,7 +70,7 @@ levada_connector_api::declare_kinds! {
 
     /// The sink has `preset=changes`, and you have changed its own or its source's `transforms` or type handling. Earlier
     /// rows keep their columns, types and values. To write all rows in the new form, run `levada resync --all`.
-    pub MIXED_FORMATS = "mixed_formats", WrongData, AtRefill => AcceptedWith("transforms");
+    pub MIXED_FORMATS = "mixed_formats", WrongData, AtRefill => AwaitsCommand;
 
     /// No timer closes the sink's files, so the last records of a quiet topic wait until more arrive. Set the interval
     /// that the report names.
@@ -108,6 +108,12 @@ levada_connector_api::declare_kinds! {
     /// delete them within minutes. Correct the timestamps, raise the retention, or set the topic's
     /// `message.timestamp.type=LogAppendTime`.
     pub(crate) EXPIRED_RECORDS = "records_older_than_retention", MissingData, WithCondition;
+
+    /// After a restore, a CDC source [sends changes again](../guides/checkpoints.md#changes-that-are-sent-again) that this
+    /// sink may have appended before. Current rows stay right. Before you count or sum changes, remove the rows that differ
+    /// only in `__offset`, and then dismiss the note.
+    pub REPEATED_CHANGES = "repeated_changes", WrongData, AtDismissal
+        => CannotKnow("which changes a target has, whose rows carry no log position");
 
     /// The worker has restarted a failed task, which may fail again. The connector is STARTING until the task has
     /// delivered a record, or has run for nine seconds. Fix the error in the report if it persists.
@@ -148,7 +154,7 @@ levada_connector_api::declare_kinds! {
     /// The last verification has found that a target differs from its source. Where
     /// [moved files](../guides/verify.md#verify-files) explain that, it is only a note. Unless the worker
     /// [repairs the rows](table-changes.md), run `levada verify --repair`. An equal verification ends the report, and so does a change log's resynchronization.
-    pub TARGET_DIFFERS = "target_differs", WrongData, WithCondition => Repaired;
+    pub TARGET_DIFFERS = "target_differs", WrongData, WithCondition => Repaired | AwaitsCommand;
 
     /// The source sends a tombstone after each delete, and the sink accepts none, so the first deleted row will fail
     /// it. The command in the report makes the sink accept or drop tombstones.

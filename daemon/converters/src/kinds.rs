@@ -7,7 +7,8 @@ levada_connector_api::declare_kinds! {
     /// A generated Protobuf schema gives a field another number than the subject's previous version. Consumers that use
     /// the registry read it correctly, but those that were compiled for that version misread it. Register a schema that
     /// keeps the numbers, and set `auto.register.schemas=false` and `use.latest.version=true`.
-    pub(crate) RENUMBERED_FIELD = "renumbered_field", None, WithCondition, notable;
+    pub(crate) RENUMBERED_FIELD = "renumbered_field", WrongData, WithCondition
+        => CannotKnow("whether a consumer ignores the registry");
 
     /// A `float` or `double` of the schema that `use.latest.version` or `use.schema.id` selects has rounded a number.
     /// Register a wider type, or an integer type.

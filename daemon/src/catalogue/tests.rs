@@ -42,6 +42,14 @@ fn the_paragraph_of_a_kind_names_the_key_that_accepts_its_result() {
     }
 }
 
+#[test]
+fn the_paragraph_of_a_kind_names_the_command_that_it_awaits() {
+    let waiting = specs().filter(|spec| spec.instead.contains(&Instead::AwaitsCommand));
+    let unnamed: Vec<_> = waiting.filter(|spec| !spec.doc.contains("`levada ")).map(|spec| spec.kind.name()).collect();
+
+    assert_eq!(unnamed, [""; 0]);
+}
+
 /// These tests need the kinds of all connectors.
 #[cfg(all(feature = "http", feature = "iceberg", feature = "mysql", feature = "postgres", feature = "s3"))]
 mod complete {
@@ -54,8 +62,13 @@ mod complete {
     const WRITE: &str = "LEVADA_WRITE_README";
     const MARKER: &str = "<!-- The rest of this page is generated from the tables of kinds: see CONTRIBUTING.md. -->\n";
 
-    fn outcome(instead: &Instead) -> String {
+    fn outcome(spec: &KindSpec, instead: &Instead) -> String {
         match instead {
+            Instead::Repaired if spec.instead.contains(&Instead::AwaitsCommand) => {
+                " Repaired automatically where that is safe.".to_owned()
+            }
+            Instead::AwaitsCommand => " The target keeps its rows until they are repaired.".to_owned(),
+            Instead::CannotKnow(fact) => format!(" Written, because Levada cannot know {fact}."),
             Instead::Repaired => " Repaired automatically.".to_owned(),
             Instead::TableStops => " The table stops.".to_owned(),
             Instead::FileWaits => " The file waits.".to_owned(),
@@ -85,7 +98,7 @@ mod complete {
             other => panic!("{other:?} needs a description"),
         };
         let notable = if spec.is_notable { " Notable." } else { "" };
-        let instead: String = spec.instead.iter().map(outcome).collect();
+        let instead: String = spec.instead.iter().map(|instead| outcome(spec, instead)).collect();
 
         format!("\n#### `{}`\n{}\n\n*Impact: {impact}.{instead}{ends}{notable}*\n", spec.kind.name(), spec.doc.trim())
     }

@@ -12,7 +12,7 @@ levada_connector_api::declare_kinds! {
     /// should deduplicate them. An HTTP source reports the same kind when a list has more records
     /// than it remembers, so that unchanged ones are sent again. That report ends when you raise the limit that it
     /// names.
-    pub REPEATED_RECORDS = "repeated_records", None, AtDismissal, notable;
+    pub REPEATED_RECORDS = "repeated_records", WrongData, AtDismissal => CannotKnow("which records have arrived before");
 
     /// With `{{key}}` in `file.name.template`, records of several topics can get the same object name, and then replace
     /// each other. Put `{{topic}}` into the template.
@@ -33,5 +33,6 @@ levada_connector_api::declare_kinds! {
     /// The sink may not list its target, or read or write `.levada-target` in it, so it may write records twice after a
     /// restore or under a new name. In a bucket, grant `s3:ListBucket`, `s3:GetObject` and `s3:PutObject`, or
     /// Google's role Storage Object User, or Azure's role Storage Blob Data Contributor.
-    pub(crate) UNCHECKED_TARGET = "unchecked_target", None, WithCondition, notable;
+    pub(crate) UNCHECKED_TARGET = "unchecked_target", WrongData, WithCondition
+        => CannotKnow("what a target has that it may not read");
 }

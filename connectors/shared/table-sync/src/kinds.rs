@@ -7,7 +7,7 @@ levada_connector_api::declare_kinds! {
     /// A copy may differ from its source although the sink has written all records: a resynchronization was incomplete, the table
     /// was created in the middle of its topic, or a table without a key already had rows. A complete resynchronization
     /// ends it. Unless the source repeats one that it has abandoned, run the `levada resync` command in the report.
-    pub(crate) COPY_IN_DOUBT = "copy_in_doubt", WrongData, WithCondition => Repaired;
+    pub(crate) COPY_IN_DOUBT = "copy_in_doubt", WrongData, WithCondition => Repaired | AwaitsCommand;
 
     /// The target has gone back to a time before its cutover, as after a restore or a failover. It may lack rows and
     /// the values of its sequences. Restore a later state of it.
@@ -40,9 +40,9 @@ levada_connector_api::declare_kinds! {
     pub QUERY_CHANGED = "query_changed", None, WithCondition, notable;
 
     /// A resynchronization would have removed more rows from a copy than [its limit](table-changes.md#the-limit-on-deletes)
-    /// allows, so the copy keeps its old rows. Check that the source is the right database, and then run the `levada
-    /// resync` command in the report, which has a sufficient limit.
-    pub(crate) RELOAD_DISCARDED = "reload_discarded", WrongData, WithCondition => TableStops;
+    /// allows, so the copy keeps its old rows. It still gets later changes, unless they are of another table or key. Check
+    /// that the source is the right database, and then run the `levada resync` command in the report, which has a sufficient limit.
+    pub(crate) RELOAD_DISCARDED = "reload_discarded", WrongData, WithCondition => AwaitsCommand;
 
     /// [The audit](../guides/verify.md#the-audit) has found that files of some tables were moved or deleted after they were
     /// written. It no longer compares such a table, and never writes it again. If a loader moves the files, dismiss the
@@ -64,7 +64,7 @@ levada_connector_api::declare_kinds! {
     /// are out of date. It is only a note if no copy is known to be affected. Where the worker may not
     /// [repair it](table-changes.md#repairs-of-other-keyed-copies), it ends with `levada resync`, with that command's
     /// `--dismiss`, or with an equal verification.
-    pub TABLE_CHANGED = "table_changed", WrongData, WithCondition => Repaired;
+    pub TABLE_CHANGED = "table_changed", WrongData, WithCondition => Repaired | AwaitsCommand;
 
     /// The worker is [repairing a table](table-changes.md#repairs-of-change-logs) in a sink with `preset=changes`, whose
     /// target may be out of date until then. No command is needed: the report ends when the sink has the current rows.
