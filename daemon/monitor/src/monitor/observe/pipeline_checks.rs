@@ -147,6 +147,7 @@ mod tests {
         let usage = TopicUse { sink: "lake".to_owned(), topic: "orders".to_owned(), users: vec!["shop".to_owned()] };
         assert!(conflict(&restarted.monitor, usage).await.is_none());
 
-        assert_eq!(restarted.monitor.profiles.unprofiled(), ["other"]);
+        let is_profiled = |name| restarted.monitor.profiles.get(name).is_some();
+        assert_eq!(["lake", "shop", "other"].map(is_profiled), [true, true, false]);
     }
 }
