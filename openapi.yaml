@@ -1354,7 +1354,7 @@ paths:
       responses:
         "200":
           description: OK
-          x-not-provoked: test_ui_pipelines.py checks it
+          x-not-provoked: test_ui_wizard.py checks it
           content:
             application/json:
               schema:
