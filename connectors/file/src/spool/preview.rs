@@ -6,7 +6,7 @@ use levada_connector_importer::{TopicColumns, Verdict};
 use levada_connector_support::preview::{Collector, MAX_FINDINGS};
 use std::time::{Duration, Instant};
 
-/// Fails on an invalid file, because a task would send none of its records.
+/// An invalid file is a finding if the task would continue with the others, and they have records. Otherwise it is the error.
 pub(super) fn first_records(
     mut settings: TaskSettings,
     connector: &str,
@@ -33,20 +33,31 @@ pub(super) fn first_records(
     // A preview is meant to show records, so validating the rest of a large file gets only part of the timeout.
     let check_until = Instant::now() + limits.timeout / 4;
     let mut findings = Vec::new();
+    let mut rejections = Vec::new();
     for file in files {
         if collector.is_done() {
             break;
         }
-        let own = read(&settings, connector, &file, &mut columns, &mut collector, check_until).map_err(|reason| {
-            let path = file.path.display();
-            let action = if settings.directory.error.is_some() { "move it to `error.path`" } else { "reject it" };
-            ConnectorError::data(format!("{path}: {reason}. The connector would {action}"))
-        })?;
-        findings.extend(own);
+
+        match read(&settings, connector, &file, &mut columns, &mut collector, check_until) {
+            Ok(own) => findings.extend(own),
+            Err(reason) => {
+                let action = if settings.directory.error.is_some() { "move it to `error.path`" } else { "reject it" };
+                rejections.push(format!("{}: {reason}. The connector would {action}", file.path.display()));
+                if settings.halt_on_error || rejections.len() >= MAX_FINDINGS {
+                    break;
+                }
+            }
+        }
     }
 
-    findings.truncate(MAX_FINDINGS);
-    Ok(SourcePreview::new(collector.finish(), findings))
+    let records = collector.finish();
+    if let Some(first) = rejections.first().filter(|_| settings.halt_on_error || records.is_empty()) {
+        return Err(ConnectorError::data(first.clone()));
+    }
+
+    let findings = rejections.into_iter().map(Diagnostic::note).chain(findings).take(MAX_FINDINGS).collect();
+    Ok(SourcePreview::new(records, findings))
 }
 
 fn read(
