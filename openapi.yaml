@@ -817,7 +817,7 @@ paths:
       summary: Validate a configuration, with warnings as well as errors
       parameters:
         - {name: all, in: query, description: "Whether the connector's notes accompany errors, which takes another login", schema: {type: boolean, default: false}}
-        - {name: strict, in: query, description: Whether a mask or an exclusion that hides nothing is an error, schema: {type: boolean, default: false}}
+        - {name: strict, in: query, description: "Whether everything is an error that a save would reject, that would stop a table, or that fails to hide data", schema: {type: boolean, default: false}}
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/ConfigInput"}}}
@@ -2108,6 +2108,7 @@ paths:
                     name: {type: [string, "null"], description: The source's database without it}
                     schema_prefix: {type: [string, "null"], description: "What the names of the target's schemas begin with, or those of its tables in MySQL and SQLite"}
                     adopt: {type: boolean, description: Accept target tables that have rows and replace these rows}
+                    strict: {type: boolean, description: Reject the mirror if the source could not read or capture one of its tables}
                     source_password: {type: [string, "null"], description: Used if the URL has none}
                     target_password: {type: [string, "null"], description: "The password, secret key or token; used if the URL has none"}
                     directory: {type: [string, "null"], description: What relative paths refer to; they are rejected without it}

@@ -106,7 +106,7 @@ def test_nothing_makes_a_retired_sink_write(prepared):
     assert target.sql("SELECT to_regclass('late')") == ""
     again = ["mirror", source.url, "--to", target.url, "--adopt"]
     assert "was cut over" in mirror.levada(*again, code=2)
-    assert "belongs to an application" in mirror.levada(*again, "--name", f"{name}_2", "--wait", code=1)
+    assert "belongs to an application" in mirror.levada(*again, "--name", f"{name}_2", code=2)
     assert target.sql("SELECT string_agg(name, '') FROM people") == "yyy"
 
 

@@ -140,6 +140,28 @@ def test_a_strict_validation_rejects_an_exclusion_that_hides_nothing(rest, pg): 
     assert (strict["findings"][0]["key"], strict["findings"][0]["severity"]) == ("column.exclude.list", "error")
 
 
+def test_a_strict_validation_finds_the_files_of_another_pipeline(daemons, pg, tmp_path):  # noqa: F811
+    pg.sql("CREATE TABLE people (id int PRIMARY KEY); INSERT INTO people VALUES (1)")
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in/orders.csv").write_text("id\n1\n")
+    files = LAKE | {"path": str(tmp_path / "lake"), "rotate.schedule.interval.ms": "300"}
+    rows = files | {"name": "rows", "preset": "table"}
+    changes = files | {"name": "changes", "preset": "changes", "topics": "shop.public.people"}
+    inbox = IMPORT | {"preset": "table", "input.path": str(tmp_path / "in"), "file.minimum.age.ms": "0"}
+    first = create(daemons(), shop=source(pg), inbox=inbox, rows=rows, changes=changes)
+    levada.wait_for(lambda: len({file.parent for file in tmp_path.glob("lake/*/*.parquet")}) == 2, 120, "both sinks have a file")
+
+    def errors(worker, config):
+        findings = worker.put("/v1/connector-plugins/DirectorySink/config/validate?strict=true", config).body["findings"]
+        return [finding["kind"]["name"] for finding in findings if finding["severity"] == "error"]
+
+    second = connect.Connect(daemons().rest_url)
+    for config in (rows, changes):
+        assert errors(first, config) == []
+        assert errors(second, config) == ["target_mismatch"]
+        assert errors(second, config | {"path": str(tmp_path / "other")}) == []
+
+
 @pytest.mark.slow
 def test_connectors_run_only_on_workers_with_their_plugins(daemons, probe, tmp_path):  # noqa: F811
     def start(name, *settings):

@@ -33,7 +33,7 @@ impl SinkConnector for IcebergSink {
         // Only validation contacts the catalog.
         let mut config_def = config::config_def();
         config_def.rules.push(Rule::new(doctor::errors));
-        config_def.advice.extend([Rule::new(config::advice), Rule::new(doctor::advice)]);
+        config_def.advice.extend([Rule::new(config::advice), Rule::diagnosing(doctor::advice)]);
         let aliases =
             ["io.tabular.iceberg.connect.IcebergSinkConnector", "IcebergSink", "iceberg-sink", "levada.IcebergSink"];
         ConnectorInfo {

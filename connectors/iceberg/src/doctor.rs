@@ -4,7 +4,7 @@ use crate::{
     config::Settings,
     row::{hazards, schema::id_column},
 };
-use levada_connector_api::{Config, config::KeyError};
+use levada_connector_api::{Config, Diagnostic, config::KeyError};
 use levada_iceberg::{
     Table,
     catalog::{CatalogConfig, CatalogError, LoadedTable, TableIdent},
@@ -23,7 +23,7 @@ pub(crate) fn errors(config: &Config) -> Vec<KeyError> {
 }
 
 /// Findings that may be transient, or that affect only some records.
-pub(crate) fn advice(config: &Config) -> Vec<KeyError> {
+pub(crate) fn advice(config: &Config) -> Vec<Diagnostic> {
     let Findings { mut advice, place, .. } = examine(config);
     let missing = match place {
         Place::Unknown => Vec::new(),
@@ -31,8 +31,8 @@ pub(crate) fn advice(config: &Config) -> Vec<KeyError> {
         Place::Table(table) => table.storage.missing_permissions(table.metadata.location.trim_end_matches('/')),
     };
 
-    let key_error = |error: StorageError| KeyError { key: WAREHOUSE.to_owned(), message: error.to_string() };
-    advice.extend(missing.into_iter().map(key_error));
+    let obstacle = |error: StorageError| Diagnostic::stalled(error.to_string()).with_key(WAREHOUSE);
+    advice.extend(missing.into_iter().map(obstacle));
     advice
 }
 
@@ -48,7 +48,7 @@ impl Observer for Impatient {
 #[derive(Default)]
 struct Findings {
     errors: Vec<KeyError>,
-    advice: Vec<KeyError>,
+    advice: Vec<Diagnostic>,
     place: Place,
 }
 
@@ -63,8 +63,20 @@ enum Place {
 
 impl Findings {
     fn add(&mut self, is_error: bool, key: &str, message: String) {
-        let list = if is_error { &mut self.errors } else { &mut self.advice };
-        list.push(KeyError { key: key.to_owned(), message });
+        if is_error {
+            self.errors.push(KeyError { key: key.to_owned(), message });
+        } else {
+            self.advice.push(Diagnostic::note(message).with_key(key));
+        }
+    }
+
+    /// Adds a failure of the catalog. The connector is created despite a transient one, and waits for its end.
+    fn add_failure(&mut self, error: &CatalogError, key: &str, message: String) {
+        if error.is_transient() {
+            self.advice.push(Diagnostic::stalled(message).with_key(key));
+        } else {
+            self.add(true, key, message);
+        }
     }
 }
 
@@ -83,7 +95,7 @@ fn examine(config: &Config) -> Findings {
             } else {
                 WAREHOUSE
             };
-            found.add(!error.is_transient(), key, error.to_string());
+            found.add_failure(&error, key, error.to_string());
             return found;
         }
     };
@@ -102,7 +114,7 @@ fn examine(config: &Config) -> Findings {
                 let fix = "create it, or set iceberg.tables.auto-create-enabled=true";
                 found.add(false, TABLES, format!("table {name} does not exist, so the connector waits; {fix}"));
             }
-            Err(error) => found.add(!error.is_transient(), TABLES, format!("table {name}: {error}")),
+            Err(error) => found.add_failure(&error, TABLES, format!("table {name}: {error}")),
         }
     }
     found

@@ -1,7 +1,12 @@
 //! Describes the tables that a mirroring sink would write, for `levada mirror`. Nothing is changed.
 
-use crate::{config::Settings, doctor::Impatient, error::Failure, mirror::table_name};
-use levada_connector_api::{Config, Result};
+use crate::{
+    config::Settings,
+    doctor::Impatient,
+    error::Failure,
+    mirror::{State, table_name},
+};
+use levada_connector_api::{Config, Diagnostic, Result};
 use levada_iceberg::{
     Error, MAIN_BRANCH, Table,
     catalog::{CatalogError, LoadedTable},
@@ -18,14 +23,29 @@ pub(crate) fn survey_target(config: &Config, tables: &[SourceTable]) -> Result<T
     for table in tables {
         // The default names do not use the topic.
         let ident = table_name(&settings.routing, "", &table.schema, &table.name);
-        let has_rows = match catalog.load_table(&ident) {
-            Err(CatalogError::NotFound(_)) => Ok(false),
-            loaded => loaded.map_err(Failure::from).and_then(|loaded| has_rows(&loaded, MAIN_BRANCH, &settings)),
+        let loaded = match catalog.load_table(&ident) {
+            Err(CatalogError::NotFound(_)) => None,
+            loaded => Some(loaded.map_err(|error| Failure::from(error).of_table(&ident))?),
         };
+        let has_rows = loaded.as_ref().map_or(Ok(false), |loaded| has_rows(loaded, MAIN_BRANCH, &settings));
         let has_rows = has_rows.map_err(|failure| failure.of_table(&ident))?;
+
+        // A table with rows is rejected for these.
+        if let Some(rival) = loaded.filter(|_| !has_rows).and_then(|loaded| rival(&loaded, config, &settings)) {
+            survey.obstacles.push(Diagnostic::stalled(format!(
+                "connector {rival} mirrors into table {ident}; choose another target, or adopt the table if that mirror has ended"
+            )));
+        }
         survey.tables.push(TargetTable { name: ident.to_string(), rows: has_rows.into(), has_more_rows: has_rows });
     }
     Ok(survey)
+}
+
+/// The other mirror's sink that has a table, unless this one may take it over.
+fn rival(loaded: &LoadedTable, config: &Config, settings: &Settings) -> Option<String> {
+    let owner = State::read(&loaded.metadata).ok()??.owner;
+    let is_own = owner.connector == *config.get("name")? && owner.mirror_id == settings.keys.mirror_id;
+    (!is_own && !settings.keys.takes_over).then_some(owner.connector)
 }
 
 /// Whether a branch has a row. One without a commit starts from the main branch.

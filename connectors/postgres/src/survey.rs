@@ -9,6 +9,7 @@ use crate::{
     jdbc,
     net::{Credentials, Dialer, SourceServer, Sql, connect_to_primary_except, identifier, literal},
     preparation::Access,
+    sink::rival_mirrors,
     type_survey::{check_target, describe_source},
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError, Diagnostic, Remedy};
@@ -174,7 +175,7 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
     let (connection, login) =
         jdbc::connection(&settings.url, settings.user.as_deref(), settings.password.clone(), Duration::ZERO)
             .ok_or_else(|| ConnectorError::config("connection.url: no user is given; set connection.username"))?;
-    run(async {
+    let mut survey = run(async {
         let options = settings.url.get("options").unwrap_or_default();
         let mut sql =
             Box::pin(connect_to_primary_except(&Dialer::new(&connection)?, &login, None, options, "lc_monetary"))
@@ -208,7 +209,10 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
         }
         Box::pin(check_target(&sql, &settings, tables, &mut survey)).await?;
         Ok(survey)
-    })
+    })?;
+
+    survey.obstacles.extend(rival_mirrors(config, tables));
+    Ok(survey)
 }
 
 /// The obstacle for each name of a table or its columns that does not fit. MySQL allows 64 characters.

@@ -2,8 +2,8 @@
 
 use crate::config::StoreSettings;
 use levada_clouds::Cloud;
-use levada_connector_api::{ConnectorError, config::KeyError};
-use levada_store::{Access, CredentialFault, Error, ErrorKind, Observer, Outage};
+use levada_connector_api::{ConnectorError, Diagnostic, Severity, config::KeyError};
+use levada_store::{Access, CredentialFault, Error, ErrorKind, Observer, Outage, Permission};
 
 /// Abandons a request after a few seconds, even if its response still trickles in.
 struct Impatient;
@@ -22,9 +22,22 @@ pub(crate) fn errors(store: &StoreSettings, prefix: &str) -> Vec<KeyError> {
 }
 
 /// Problems that are transient or affect only some requests. The connector is created anyway, and retries.
-pub(crate) fn advice(store: &StoreSettings, prefix: &str, access: Access<'_>) -> Vec<KeyError> {
+pub(crate) fn advice(store: &StoreSettings, prefix: &str, access: Access<'_>) -> Vec<Diagnostic> {
+    let report = |error: &Error| {
+        let severity = if blocks(access, error) { Severity::Stalled } else { Severity::Note };
+        Diagnostic::from(key_error(store, error)).with_severity(severity)
+    };
+
     let found = check(store, prefix, access, &());
-    found.iter().filter(|error| is_advice(error)).map(|error| key_error(store, error)).collect()
+    found.iter().filter(|error| is_advice(error)).map(report).collect()
+}
+
+/// Whether no record moves while the error lasts. A sink can work although it may only write.
+fn blocks(access: Access<'_>, error: &Error) -> bool {
+    match error.kind() {
+        ErrorKind::Denied(permission) => permission == Permission::Write || matches!(access, Access::Read),
+        _ => true,
+    }
 }
 
 fn check(store: &StoreSettings, prefix: &str, access: Access<'_>, observer: &dyn Observer) -> Vec<Error> {

@@ -44,6 +44,8 @@ pub(crate) struct Concern<'a> {
     pub known: &'a [MirrorFinding],
     /// Whether objects that become idle on the server are left out, because an edit's effects say what happens to them.
     pub omits_idle_objects: bool,
+    /// Whether a warning that would stop a table is an error.
+    pub is_strict: bool,
 }
 
 /// The findings of a connector.
@@ -52,7 +54,7 @@ pub(crate) async fn doctor(
     side: &str,
     name: &str,
     config: &Config,
-    Concern { explained, required_patterns, known, omits_idle_objects }: Concern<'_>,
+    Concern { explained, required_patterns, known, omits_idle_objects, is_strict }: Concern<'_>,
 ) -> Result<Vec<MirrorFinding>> {
     let entries = config.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
     let raw = entries.chain([("name".to_owned(), Some(name.to_owned()))]).collect();
@@ -63,7 +65,7 @@ pub(crate) async fn doctor(
     found.retain(|one| !omits_idle_objects || one.kind != DiagnosticKind::IDLE_OBJECT);
     let lacks_password = |key: &str| PASSWORD_KEYS.contains(&key) && !config.contains_key(key);
     let found = found.into_iter().filter_map(|one| {
-        let is_invalid = one.severity == "error";
+        let is_invalid = one.severity == "error" || (is_strict && one.is_obstacle());
         let mut diagnostic = one.diagnostic.unwrap_or_else(|| Diagnostic::note(one.message));
         let is_required = diagnostic.occurrence.as_ref().is_none_or(|pattern| required_patterns.contains(pattern));
         let is_error = is_invalid || (is_required && one.kind.impact() == Impact::ExposedData);

@@ -156,6 +156,7 @@ impl Edit {
                 required_patterns: &self.required_patterns,
                 known: &known,
                 omits_idle_objects: true,
+                is_strict: false,
             };
             plan.findings.extend(checks::doctor(cx, side, &change.connector, &change.after, concern).await?);
         }

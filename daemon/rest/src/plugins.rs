@@ -13,6 +13,7 @@ use levada_connect::{
     validate::{self, RawConfig},
 };
 use levada_connector_api::{ConfigDef, ConnectorKind};
+use levada_monitor::control::Scrutiny;
 use levada_transforms::predicate;
 use serde_json::{Value, json};
 
@@ -132,14 +133,11 @@ pub(crate) async fn findings(
     JsonBody(body): JsonBody,
 ) -> Result<Json<FindingList>> {
     let config = config_of(&rest, params.get(0), body)?;
-    let mut findings = rest.connectors.findings(&config).await?;
+    let scrutiny = Scrutiny { is_strict: query.flag("strict", false), always_advises: query.flag("all", false) };
+
+    let mut findings = rest.connectors.findings_with(&config, scrutiny).await?;
     if findings.error_count == 0 {
         findings.warn(rest.repairs.forecast(&config).await);
-    } else if query.flag("all", false) {
-        findings.warn(rest.connectors.advice(&config).await?);
-    }
-    if query.flag("strict", false) {
-        findings.reject_ineffective_rules(&config);
     }
     Ok(Json(auth::redact_findings(&rest, &config, findings)))
 }

@@ -36,6 +36,11 @@ impl SinkConnector for DirectorySink {
             };
             root.check().map_or_else(wrong, |()| Vec::new())
         }));
+        config_def.advice.push(Rule::diagnosing(|config| {
+            let Ok((root, settings)) = config::read(config) else { return Vec::new() };
+            let found = sink::occupied_target(&settings, config, &Directory::at(root.path));
+            Vec::from_iter(found.map(|found| found.with_key("path")))
+        }));
         ConnectorInfo {
             class: "DirectorySink".to_owned(),
             aliases: vec!["directory-sink".to_owned(), "levada.DirectorySink".to_owned()],

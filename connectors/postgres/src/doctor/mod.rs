@@ -38,7 +38,10 @@ use crate::{
     filter::Filters,
     net::{LEVADA, SourceServer, Sql},
 };
-use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy, Severity::Note};
+use levada_connector_api::{
+    Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy,
+    Severity::{Degraded, Note, Stalled},
+};
 use levada_connector_debezium::unmatched::{rejects_new_rule, unmatched_patterns};
 use levada_table_sync::source::trimming;
 use std::{fmt, time::Duration};
@@ -102,6 +105,15 @@ impl Finding {
         Self { key: key.to_owned(), severity, diagnostic: diagnostic.with_key(key) }
     }
 
+    /// The report, with the severity that the connector's health would give it.
+    fn into_diagnostic(self) -> Diagnostic {
+        match self.severity {
+            Severity::Unfit => self.diagnostic.with_severity(Stalled),
+            Severity::Missing => self.diagnostic.with_severity(Degraded),
+            _ => self.diagnostic,
+        }
+    }
+
     fn kind(&mut self, kind: DiagnosticKind) -> &mut Self {
         self.diagnostic.kind = kind;
         self
@@ -156,7 +168,7 @@ fn found(config: &Config, which: impl Fn(Severity) -> bool) -> Vec<Diagnostic> {
         }
     };
     let findings = findings.into_iter().filter(|finding| which(finding.severity));
-    findings.map(|finding| finding.diagnostic).collect()
+    findings.map(Finding::into_diagnostic).collect()
 }
 
 /// Connects and runs all checks. `raw` also has the worker's keys.

@@ -7,13 +7,15 @@ use super::{
     schema::Table,
 };
 use crate::{jdbc::messages, problems::Problems};
-use levada_connector_api::{Diagnostic, DiagnosticKind, ErrorKind, Remedy};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, ErrorKind, Remedy};
 use levada_connector_jdbc::sink::{
     KeyNames,
     check::{Checks, Level, finding},
     database::Database,
+    mirror,
     naming::TableName,
 };
+use levada_table_sync::setup::survey::SourceTable;
 use std::sync::Arc;
 
 impl Checks for Postgres {
@@ -85,6 +87,11 @@ impl Checks for Postgres {
         let level = if error.kind() == ErrorKind::Retriable { Level::Advice } else { Level::Error };
         Some((level, finding(messages::access_key(&error, keys.user), messages::text(&error, keys.user))))
     }
+}
+
+/// The reports on the other mirrors that have copies of these tables.
+pub(crate) fn rival_mirrors(config: &Config, tables: &[SourceTable]) -> Vec<Diagnostic> {
+    mirror::rival_mirrors::<Postgres>(config, tables)
 }
 
 fn setup(key: &str, message: String, remedy: Remedy) -> Diagnostic {

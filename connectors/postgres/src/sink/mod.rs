@@ -37,5 +37,6 @@ mod transaction;
 mod verify;
 mod write;
 
+pub(crate) use check::rival_mirrors;
 pub(crate) use database::entry_points;
 pub(crate) use source_type::Available;

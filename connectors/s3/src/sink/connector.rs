@@ -6,8 +6,8 @@ use crate::{
     doctor,
 };
 use levada_connector_api::{
-    Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, OffsetChange,
-    PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, TopicPartition,
+    Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, Diagnostic,
+    OffsetChange, PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, TopicPartition,
     config::{KeyError, Rule},
     inventory::{Inventory, Pin, PinRequest, RecordOrigin},
     verify::{TargetCheck, Written},
@@ -45,29 +45,39 @@ fn written_prefix(settings: &SinkSettings, config: &Config) -> String {
     }
 }
 
-fn store_errors(settings: &SinkSettings, prefix: &str) -> Vec<KeyError> {
-    doctor::errors(&settings.store, prefix)
+fn store_errors(settings: &SinkSettings, config: &Config) -> Vec<KeyError> {
+    doctor::errors(&settings.store, &written_prefix(settings, config))
 }
 
-fn store_advice(settings: &SinkSettings, prefix: &str) -> Vec<KeyError> {
-    doctor::advice(&settings.store, prefix, Access::Write(&settings.objects.write))
+fn store_advice(settings: SinkSettings, config: &Config) -> Vec<Diagnostic> {
+    let prefix = written_prefix(&settings, config);
+    let SinkSettings { store, objects, files } = settings;
+    let advice = doctor::advice(&store, &prefix, Access::Write(&objects.write));
+    if !advice.is_empty() {
+        return advice;
+    }
+
+    // The client of a task that is stopping retries nothing.
+    let client = BucketClient::new(store, objects, None, Arc::new(true.into())).ok();
+    Vec::from_iter(client.and_then(|client| sink::occupied_target(&files, config, &client)))
 }
 
 impl SinkConnector for BucketSink {
     fn info(&self) -> ConnectorInfo {
         // Only validation contacts the store: tasks parse with a definition that lacks these rules.
         let class = self.class;
-        let probe = move |config: &Config, probe: fn(&SinkSettings, &str) -> Vec<KeyError>| {
-            // Errors of the configuration itself are reported by its own rules.
-            let Ok(settings) = SinkSettings::read(class, config) else { return Vec::new() };
-            probe(&settings, &written_prefix(&settings, config))
-        };
+        // Errors of the configuration itself are reported by its own rules.
+        let read = move |config: &Config| SinkSettings::read(class, config).ok();
         let mut config_def = SinkSettings::config_def(class);
-        config_def.rules.push(Rule::new(move |config| probe(config, store_errors)));
+        config_def.rules.push(Rule::new(move |config| {
+            read(config).map(|settings| store_errors(&settings, config)).unwrap_or_default()
+        }));
         if class.dialect == Dialect::Aiven {
             config_def.rules.push(Rule::new(unknown_provider));
         }
-        config_def.advice.push(Rule::new(move |config| probe(config, store_advice)));
+        config_def.advice.push(Rule::diagnosing(move |config| {
+            read(config).map(|settings| store_advice(settings, config)).unwrap_or_default()
+        }));
         class.info(ConnectorKind::Sink, config_def)
     }
 

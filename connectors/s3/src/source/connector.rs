@@ -7,7 +7,7 @@ use crate::{
 };
 use levada_clouds::Cloud;
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, ExactlyOnceSupport, OffsetChange,
+    Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, Diagnostic, ExactlyOnceSupport, OffsetChange,
     PreviewLimits, Result, SourceConnector, SourceInput, SourcePreview, SourceRecord, SourceTask,
     config::{KeyError, Rule},
     inventory::FileFilter,
@@ -37,7 +37,7 @@ fn store_errors(settings: &SourceSettings) -> Vec<KeyError> {
     doctor::errors(&settings.store, &settings.prefix)
 }
 
-fn store_advice(settings: &SourceSettings) -> Vec<KeyError> {
+fn store_advice(settings: &SourceSettings) -> Vec<Diagnostic> {
     doctor::advice(&settings.store, &settings.prefix, Access::Read)
 }
 
@@ -45,16 +45,16 @@ impl SourceConnector for BucketSource {
     fn info(&self) -> ConnectorInfo {
         // Only validation contacts the store: tasks parse with a definition that lacks these rules.
         let class = self.class;
-        let probe = move |config: &Config, probe: fn(&SourceSettings) -> Vec<KeyError>| {
-            // Errors of the configuration itself are reported by its own rules.
-            SourceSettings::read(class, config).map(|settings| probe(&settings)).unwrap_or_default()
-        };
+        // Errors of the configuration itself are reported by its own rules.
+        let read = move |config: &Config| SourceSettings::read(class, config).ok();
         let mut config_def = SourceSettings::config_def(class);
-        config_def.rules.push(Rule::new(move |config| probe(config, store_errors)));
+        config_def.rules.push(Rule::new(move |config| read(config).as_ref().map(store_errors).unwrap_or_default()));
         if class.dialect == Dialect::Aiven {
             config_def.rules.push(Rule::new(unknown_provider));
         }
-        config_def.advice.push(Rule::new(move |config| probe(config, store_advice)));
+        config_def
+            .advice
+            .push(Rule::diagnosing(move |config| read(config).as_ref().map(store_advice).unwrap_or_default()));
         class.info(ConnectorKind::Source, config_def)
     }
 

@@ -2,7 +2,9 @@
 
 use levada_connector_api::{Result, SourceTaskContext, extension::Extension};
 use levada_table_sync::format::keyed_rows::ReadResendNumber;
-pub use levada_table_sync::format::keyed_rows::{KEY_COLUMN, OWNER_HEADER, PRESET, is_selected, owner_headers};
+pub use levada_table_sync::format::keyed_rows::{
+    KEY_COLUMN, OWNER_HEADER, PRESET, has_new_topics, is_selected, owner_headers,
+};
 
 /// Both ends need the same converter for [`OWNER_HEADER`], whatever their workers' default is.
 pub const HEADER_CONVERTER: (&str, &str) =

@@ -18,6 +18,7 @@ use levada_connector_jdbc::{
         check::Checks,
         database::Database,
         declared::{losses, lost_default_collation},
+        mirror::rival_mirrors,
         route::target_name,
     },
 };
@@ -38,7 +39,10 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
         }
         survey
     })?;
-    Ok(survey.ok_or_else(|| Error::no_response(CHECK_TIMEOUT.as_secs()))??)
+    let mut survey = survey.ok_or_else(|| Error::no_response(CHECK_TIMEOUT.as_secs()))??;
+
+    survey.obstacles.extend(rival_mirrors::<Target>(config, tables));
+    Ok(survey)
 }
 
 /// `connection` is `None` for an SQLite file that does not exist yet.

@@ -90,7 +90,7 @@ impl Plugin {
     }
 
     /// Whether it is built in, or in one of Levada's own libraries.
-    pub(crate) fn is_own(&self) -> bool {
+    pub fn is_own(&self) -> bool {
         self.origin == Origin::Static || self.artifact.as_ref().is_some_and(|artifact| artifact.is_first_party)
     }
 

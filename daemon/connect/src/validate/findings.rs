@@ -2,7 +2,7 @@
 
 use super::RawConfig;
 use crate::preset::spellings::TABLES_KEY;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, Severity};
 use serde::{Deserialize, Serialize};
 
 /// Everything that validating a configuration found.
@@ -26,6 +26,20 @@ impl FindingList {
         self.findings.extend(warnings.into_iter().map(|warning| Finding::new("warning", warning)));
     }
 
+    /// Adds an error that concerns no single key.
+    pub fn reject(&mut self, message: String) {
+        self.findings.insert(self.error_count, Finding::new("error", Diagnostic::note(message)));
+        self.error_count += 1;
+    }
+
+    /// Turns each warning that would keep a new connector from being healthy into an error.
+    pub fn reject_obstacles(&mut self) {
+        for finding in self.findings.iter_mut().filter(|finding| finding.is_obstacle()) {
+            "error".clone_into(&mut finding.severity);
+        }
+        self.recount();
+    }
+
     /// Turns a warning about a rule of `config` that hides nothing into an error. Written values cannot be taken back, so
     /// a user who has just entered the rule should correct it first.
     pub fn reject_ineffective_rules(&mut self, config: &RawConfig) {
@@ -40,6 +54,10 @@ impl FindingList {
             "error".clone_into(&mut finding.severity);
         }
 
+        self.recount();
+    }
+
+    fn recount(&mut self) {
         self.findings.sort_by_key(|finding| finding.severity != "error");
         self.error_count = self.findings.partition_point(|finding| finding.severity == "error");
         self.warning_count = self.findings.len() - self.error_count;
@@ -70,6 +88,12 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// Whether it would stop a table or the application's writes. A mere risk does not.
+    pub fn is_obstacle(&self) -> bool {
+        let blocks_work = self.diagnostic.as_ref().is_some_and(|found| found.severity != Severity::Note);
+        blocks_work || [DiagnosticKind::TABLE_NOT_CAPTURED, DiagnosticKind::WRITES_BLOCKED].contains(&self.kind)
+    }
+
     pub(super) fn new(severity: &str, found: Diagnostic) -> Self {
         Self {
             message: found.to_string(),
@@ -80,5 +104,26 @@ impl Finding {
             severity: severity.to_owned(),
             kind: found.kind,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_would_stop_a_table_becomes_an_error_and_a_risk_does_not() {
+        let mut list = FindingList::default();
+        list.warn(vec![
+            Diagnostic::note("risk").with_kind(DiagnosticKind::GAP),
+            Diagnostic::degraded("hidden rows"),
+            Diagnostic::note("no key").with_kind(DiagnosticKind::TABLE_NOT_CAPTURED),
+        ]);
+
+        list.reject_obstacles();
+
+        let found: Vec<_> = list.findings.iter().map(|one| format!("{}: {}", one.severity, one.message)).collect();
+        assert_eq!(found, ["error: hidden rows", "error: no key", "warning: risk"]);
+        assert_eq!((list.error_count, list.warning_count), (2, 1));
     }
 }

@@ -10,10 +10,11 @@ use levada_bus::BoxFuture;
 use levada_connect::{
     herder::{ConnectorDescription, HerderError, HerderHandle, Precondition, View},
     store::{FormerDefaults, TargetState},
-    validate::{self, FindingList, RawConfig},
+    validate::{self, FindingList, RawConfig, Validation},
 };
-use levada_connector_api::{Config, Diagnostic};
+use levada_connector_api::{Config, ConnectorKind};
 use levada_env::time::{self, Duration};
+use levada_table_sync::format::keyed_rows;
 use std::sync::Arc;
 
 /// The maximum attempts of a patch's read-validate-write cycle.
@@ -22,6 +23,15 @@ const PATCH_TRIES: usize = 5;
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most dismissals that are stored for one connector (invariant 9). The oldest are dropped.
 const MAX_DISMISSALS: usize = 1000;
+
+/// How closely a configuration is examined.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Scrutiny {
+    /// Whether everything is an error that a save would reject, or that would keep the connector from being healthy.
+    pub is_strict: bool,
+    /// Whether the connector's advice accompanies errors, which takes another login.
+    pub always_advises: bool,
+}
 
 /// Changes connectors after the checks that involve other connectors. Cheap to clone.
 #[derive(Clone)]
@@ -77,14 +87,19 @@ impl Connectors {
         let examined = pipeline_checks::examine(&self.monitor, &config).await;
         let mut late_rules = None;
         if let Some(end) = &examined {
-            self.reject_conversion(&end.profile)?;
-            self.reject_collision(&end.profile)?;
-            self.reject_wrong_data(&end.profile)?;
-            table_collisions::reject(&self.monitor, &end.profile, &self.replaced).await?;
-            replication::reject_excess(self.herder(), validation, &end.profile).await?;
+            self.reject_misfit(validation, &end.profile).await?;
             late_rules = LateRules::of_save(&self.monitor, &end.profile).await;
         }
         Ok((config, examined, late_rules))
+    }
+
+    /// Rejects a valid configuration that does not fit the other connectors, its own earlier one, or the cluster.
+    async fn reject_misfit(&self, validation: Validation, profile: &Arc<Profile>) -> Result<(), HerderError> {
+        self.reject_conversion(profile)?;
+        self.reject_collision(profile)?;
+        self.reject_wrong_data(profile)?;
+        table_collisions::reject(&self.monitor, profile, &self.replaced).await?;
+        replication::reject_excess(self.herder(), validation, profile).await
     }
 
     /// Creates a connector.
@@ -164,25 +179,61 @@ impl Connectors {
 
     /// All validation errors, and warnings about the configuration and the pipeline that it would join.
     pub async fn findings(&self, config: &RawConfig) -> Result<FindingList, HerderError> {
-        let config = &self.view().with_former_defaults(config);
-        let validation = self.herder().validate(config).await?;
-        if validation.error_count() > 0 {
-            return Ok(validation.findings(&[]));
-        }
-        let stored = validate::without_nulls(config);
-        let advice = pipeline_checks::advice(&self.monitor, &stored).await?;
-        let Some(profile) = self.monitor.profiles.build(&stored, true).await else {
-            return Ok(validation.findings(&advice));
-        };
-        if profile.declaration.monitors_advice {
-            pipeline_checks::store_warnings(&self.monitor, &profile, advice.clone()).await;
-        }
-        Ok(validation.findings(&pipeline_checks::findings_on_joining(&self.monitor, &End::new(profile, advice))))
+        self.findings_with(config, Scrutiny::default()).await
     }
 
-    /// What the connector itself advises, which [`Self::findings`] omits for a configuration with errors.
-    pub async fn advice(&self, config: &RawConfig) -> Result<Vec<Diagnostic>, HerderError> {
-        pipeline_checks::advice(&self.monitor, &validate::without_nulls(config)).await
+    /// Like [`Self::findings`], as closely as `scrutiny` asks.
+    pub async fn findings_with(&self, config: &RawConfig, scrutiny: Scrutiny) -> Result<FindingList, HerderError> {
+        let config = &self.view().with_former_defaults(config);
+        let validation = self.herder().validate(config).await?;
+        let is_valid = validation.error_count() == 0;
+        if !is_valid && !scrutiny.always_advises {
+            return Ok(validation.findings(&[]));
+        }
+
+        let mut stored = validate::without_nulls(config);
+        let profile = if is_valid { self.monitor.profiles.build(&stored, true).await } else { None };
+        if let Some(profile) = profile.as_ref().filter(|_| scrutiny.is_strict)
+            && self.begins_table(profile).await?
+        {
+            keyed_rows::mark_new_topics(&mut stored);
+        }
+
+        let mut warnings = pipeline_checks::advice(&self.monitor, &stored).await?;
+        if let Some(profile) = &profile {
+            if profile.declaration.monitors_advice {
+                pipeline_checks::store_warnings(&self.monitor, profile, warnings.clone()).await;
+            }
+            warnings = pipeline_checks::findings_on_joining(&self.monitor, &End::new(Arc::clone(profile), warnings));
+        }
+
+        let mut findings = validation.findings(&warnings);
+        if !scrutiny.is_strict {
+            return Ok(findings);
+        }
+
+        findings.reject_obstacles();
+        findings.reject_ineffective_rules(config);
+
+        // A save's rejection would mostly repeat those errors.
+        if let Some(profile) = profile.filter(|_| findings.error_count == 0) {
+            let checked: BoxFuture<'_, _> = Box::pin(self.reject_misfit(validation, &profile));
+            match checked.await {
+                Err(HerderError::BadRequest(message)) => findings.reject(message),
+                other => other?,
+            }
+        }
+        Ok(findings)
+    }
+
+    /// Whether it is a sink with `preset=table`, none of whose topics exists yet.
+    async fn begins_table(&self, sink: &Profile) -> Result<bool, HerderError> {
+        if sink.kind != ConnectorKind::Sink || sink.topics.is_empty() || !keyed_rows::is_selected(&sink.stored) {
+            return Ok(false);
+        }
+
+        let existing = self.herder().bus.list_topics().await?;
+        Ok(!sink.topics.iter().any(|topic| existing.contains(topic)))
     }
 
     /// Hides a connector's finding or gap, or shows it again (invariant 17).

@@ -16,7 +16,7 @@ mod sink_files;
 mod sink_views;
 mod table_collisions;
 
-pub use connectors::Connectors;
+pub use connectors::{Connectors, Scrutiny};
 pub use cutover::Cutover;
 pub use deleted::DeletedConnectors;
 pub use draft::Draft;

@@ -67,6 +67,7 @@ pub(super) async fn examine(cx: &Context, definition: &mut Definition) -> Result
     let concern = Concern {
         explained: is_empty.then_some(TABLES_KEY),
         required_patterns: &definition.required_patterns,
+        is_strict: definition.is_strict,
         ..Concern::default()
     };
     let (of_source, of_sink) = tokio::join!(
@@ -83,7 +84,8 @@ pub(super) async fn examine(cx: &Context, definition: &mut Definition) -> Result
     of_source.extend(sharing_error(cx, &source_name, &definition.source));
     if is_usable(&of_sink) {
         let tables = source.as_ref().map(|source| source.tables.clone()).unwrap_or_default();
-        match cx.herder.inspect(&definition.sink, move |config| destination.survey(config, &tables)).await {
+        let sink = definition.identified_sink(&cx.cluster_id);
+        match cx.herder.inspect(&sink, move |config| destination.survey(config, &tables)).await {
             Err(cause) => of_sink = vec![error(TARGET, cause.to_string())],
             Ok(target) => {
                 // The survey's statements cover what the sink's own check of privileges has found.

@@ -7,7 +7,6 @@ use crate::{
     error::{PipelineError, Result},
     mirror_name::MirrorName,
 };
-use levada_connect::preset::spellings::MIRROR_ID_KEY;
 
 /// Creates a mirror that has passed the checks. After a failure, neither connector exists.
 pub(super) async fn create(cx: &Context, definition: &Definition) -> Result<()> {
@@ -32,9 +31,7 @@ pub(super) async fn create(cx: &Context, definition: &Definition) -> Result<()> 
 /// The connectors are created as stopped, so that nothing of an earlier mirror with this name is left when they start.
 async fn start(cx: &Context, definition: &Definition) -> Result<()> {
     let name = &definition.name;
-    // A name is unique only within its cluster. Offsets in the target that have this id belong to a mirror that has ended.
-    let mut sink = definition.sink.clone();
-    sink.insert(MIRROR_ID_KEY.to_owned(), format!("{name}@{}", cx.cluster_id));
+    let sink = definition.identified_sink(&cx.cluster_id);
     let connectors = [(name.sink(), &sink), (name.source(), &definition.source)];
     delete(cx, name).await?;
     for (connector, config) in &connectors {

@@ -6,7 +6,7 @@ use crate::{
     settings::{self, TABLES_KEY},
     v1::{MirrorConnector, MirrorFinding, MirrorPlan, MirrorRequest},
 };
-use levada_connect::preset::spellings::{PORT_KEY, RELOAD_KEY, TOPIC_PREFIX};
+use levada_connect::preset::spellings::{MIRROR_ID_KEY, PORT_KEY, RELOAD_KEY, TOPIC_PREFIX};
 use levada_connector_api::Config;
 use levada_table_sync::{
     consistency,
@@ -30,6 +30,8 @@ pub struct Definition {
     pub(super) required_patterns: Vec<String>,
     /// The warnings about parameters of the URLs that have no effect.
     pub(super) url_findings: Vec<MirrorFinding>,
+    /// Whether a table that the source could not read or capture is an error.
+    pub(super) is_strict: bool,
 }
 
 fn given(text: Option<&String>) -> Option<&str> {
@@ -105,7 +107,26 @@ impl Definition {
         }
 
         let url_findings = ignored.take().into_iter().map(|(side, name)| without_effect(side, &name)).collect();
-        Ok(Self { name, databases, source, sink, incidental_keys, required_patterns, url_findings })
+        Ok(Self {
+            name,
+            databases,
+            source,
+            sink,
+            incidental_keys,
+            required_patterns,
+            url_findings,
+            is_strict: request.strict,
+        })
+    }
+
+    /// The sink's configuration as it is stored in a cluster, with the keys by which its target knows it.
+    pub(super) fn identified_sink(&self, cluster_id: &str) -> Config {
+        let mut sink = self.sink.clone();
+        sink.insert("name".to_owned(), self.name.sink());
+
+        // A name is unique only within its cluster. Offsets in the target that have this id belong to a mirror that has ended.
+        sink.insert(MIRROR_ID_KEY.to_owned(), format!("{}@{cluster_id}", self.name));
+        sink
     }
 
     /// The plan before any check. Its only secrets are the salts in keys, for which there is no placeholder.

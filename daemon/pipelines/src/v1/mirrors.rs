@@ -58,6 +58,9 @@ pub struct MirrorRequest {
     pub schema_prefix: Option<String>,
     /// Whether the rows that target tables already have may be replaced.
     pub adopt: bool,
+    /// Whether it is an error if the source could not read or capture a table. Older nodes reject the member.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub strict: bool,
     /// The source's password, if its URL has none.
     pub source_password: Option<String>,
     /// The target's password, token or secret key, if its URL has none.

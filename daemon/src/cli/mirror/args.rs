@@ -89,6 +89,7 @@ impl MirrorArgs {
             settings: self.options.settings()?,
             schema_prefix: self.schema_prefix.clone(),
             adopt: self.adopt,
+            strict: false,
             directory: std::path::absolute(".").ok().and_then(|path| path.into_os_string().into_string().ok()),
             dry_run: false,
         })

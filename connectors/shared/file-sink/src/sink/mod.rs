@@ -78,7 +78,7 @@ pub use content::{Content, Field};
 pub use existing::{Author, Conflict, Existing, Origin, Overlap, Range};
 pub use headers::restored_headers;
 pub use inventory::{example_file, folders, inventory, pins};
-pub use ledger::Folders;
+pub use ledger::{Folders, occupied_target};
 pub use missing_bucket::MissingBucket;
 pub use record_keys::restored_key;
 pub use settings::{FileKind, Layout, Nulls, Rotation, SchemaAffix, Settings};

@@ -1,8 +1,22 @@
 //! Checks a sink's configuration against its database, for validation and `levada doctor`. Nothing is written.
 
-use super::{Dialect, KeyNames, database::DriverResult, naming::TableName, plan::Catalog};
-use crate::runtime::{CHECK_TIMEOUT, run_check};
-use levada_connector_api::{Config, Diagnostic};
+use super::{
+    Dialect, KeyNames, Settings, columns,
+    database::DriverResult,
+    mirror::Mirroring,
+    naming::TableName,
+    origins,
+    plan::{Catalog, TableDescription},
+};
+use crate::{
+    kinds::EARLIER_ROWS,
+    runtime::{CHECK_TIMEOUT, run_check},
+};
+use levada_connector_api::{Config, Diagnostic, Severity};
+use levada_connector_support::table::{self, KEY_COLUMN};
+
+/// The tables that are examined, so that a validation stays quick.
+const MAX_TABLES: usize = 20;
 
 /// How serious a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,13 +69,14 @@ pub fn finding(key: &str, message: String) -> Diagnostic {
 }
 
 /// The findings of one level.
-pub(super) fn findings<D: Checks>(dialect: Dialect, config: &Config, level: Level) -> Vec<Diagnostic> {
+pub(super) fn findings<D: Checks + Mirroring>(dialect: Dialect, config: &Config, level: Level) -> Vec<Diagnostic> {
     let mut connected = false;
     let result = run_check(async {
         let database = D::new(dialect, config)?;
         let Some(mut connection) = database.connect_for_check().await? else { return Ok(Vec::new()) };
         connected = true;
-        let result = if level == Level::Advice { advise(&database, &mut connection).await } else { Ok(Vec::new()) };
+        let result =
+            if level == Level::Advice { advise(&database, &mut connection, config).await } else { Ok(Vec::new()) };
         D::close(connection).await;
         result
     });
@@ -71,29 +86,100 @@ pub(super) fn findings<D: Checks>(dialect: Dialect, config: &Config, level: Leve
         Ok(None) => Some((Level::Advice, finding("connection.url", D::no_response(CHECK_TIMEOUT.as_secs())))),
         Err(_) => None,
     };
-    Vec::from_iter(found.filter(|(found, _)| *found == level).map(|(_, found)| found))
+    Vec::from_iter(found.filter(|(found, _)| *found == level).map(|(_, found)| found.with_severity(Severity::Stalled)))
 }
 
-async fn advise<D: Checks>(database: &D, connection: &mut D::Connection) -> DriverResult<Vec<Diagnostic>, D> {
-    let mut advice = Vec::from_iter(examine(database, connection).await?);
+async fn advise<D: Checks + Mirroring>(
+    database: &D,
+    connection: &mut D::Connection,
+    config: &Config,
+) -> DriverResult<Vec<Diagnostic>, D> {
+    let obstacle = examine(database, connection, config).await?;
+    let mut advice = Vec::from_iter(obstacle.map(|found| found.with_severity(Severity::Stalled)));
     if database.settings().mirror.is_some() {
         advice.extend(database.check_mirror(connection).await?);
     }
     Ok(advice)
 }
 
-/// Checks the privileges, and the table if all records go to the same one.
-async fn examine<D: Checks>(database: &D, connection: &mut D::Connection) -> DriverResult<Option<Diagnostic>, D> {
-    let (settings, key) = (database.settings(), database.settings().keys.table);
-    let name = match settings.naming.only_table().map(|text| settings.table_name(text, key)) {
-        Some(Ok(name)) => name,
-        Some(Err(reason)) => return Ok(Some(finding(key, reason))),
-        None if settings.create => return database.check_create(connection, None).await,
-        None => return Ok(None),
-    };
-    match database.load_table(connection, &name).await? {
-        Some(table) => database.check_write(connection, &name, &table).await,
-        None if settings.create => database.check_create(connection, Some(&name)).await,
-        None => Ok(Some(finding(key, database.missing_table(&name)).with_table(name.to_string()))),
+/// Finds what keeps the sink from writing: in its privileges, and in the tables that its configuration names.
+async fn examine<D: Checks + Mirroring>(
+    database: &D,
+    connection: &mut D::Connection,
+    config: &Config,
+) -> DriverResult<Option<Diagnostic>, D> {
+    let settings = database.settings();
+    let key = settings.keys.table;
+    let names = known_tables(settings, config);
+    if names.is_empty() && settings.create {
+        return database.check_create(connection, None).await;
+    }
+
+    for text in names {
+        let name = match settings.table_name(&text, key) {
+            Ok(name) => name,
+            Err(reason) => return Ok(Some(finding(key, reason))),
+        };
+        let found = match database.load_table(connection, &name).await? {
+            Some(table) => examine_existing(database, connection, config, &name, &table).await?,
+            None if settings.create => database.check_create(connection, Some(&name)).await?,
+            None => Some(finding(key, database.missing_table(&name)).with_table(name.to_string())),
+        };
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
+/// The unparsed names of the tables that are known without a record.
+fn known_tables(settings: &Settings, config: &Config) -> Vec<String> {
+    if let Some(only) = settings.naming.only_table() {
+        return vec![only.to_owned()];
+    }
+
+    // Any transform but the preset's may rename a topic.
+    let is_foreign = |key: &String| key.starts_with("transforms.") && !key.starts_with("transforms.table.");
+    if !table::is_selected(config) || config.keys().any(is_foreign) {
+        return Vec::new();
+    }
+
+    let topics = config.get("topics").into_iter().flat_map(|list| list.split(',')).map(str::trim);
+    let topics = topics.filter(|topic| !topic.is_empty()).take(MAX_TABLES);
+    topics.filter_map(|topic| settings.naming.fill(topic, |_| None).ok()).collect()
+}
+
+async fn examine_existing<D: Checks + Mirroring>(
+    database: &D,
+    connection: &mut D::Connection,
+    config: &Config,
+    name: &TableName,
+    table: &D::Table,
+) -> DriverResult<Option<Diagnostic>, D> {
+    let settings = database.settings();
+    let denied = database.check_write(connection, name, table).await?;
+    if denied.is_some() || !table::is_selected(config) || settings.pk_fields != [KEY_COLUMN] {
+        return Ok(denied);
+    }
+
+    let report = |message| finding(settings.keys.table, message).with_table(name.to_string());
+    let is_row_key = |key: &Vec<&str>| matches!(key[..], [only] if only.eq_ignore_ascii_case(KEY_COLUMN));
+    if !table.unique_keys().iter().any(is_row_key) {
+        return Ok(Some(report(columns::cannot_add(name, KEY_COLUMN))));
+    }
+
+    // Without an offset table, the sink stores no origins, and writes into any table.
+    let Some(offsets) = settings.offsets_table_name()? else { return Ok(None) };
+    if table::has_new_topics(config) && origins::has_rows::<D>(connection, name).await? {
+        let message = format!(
+            "table {name} has the rows of an earlier pipeline, which the new source would duplicate or leave outdated; \
+             empty it, or choose another table"
+        );
+        return Ok(Some(report(message).with_kind(EARLIER_ROWS)));
+    }
+
+    match database.load_table(connection, &offsets).await? {
+        Some(_) => Ok(None),
+        None => database.check_create(connection, Some(&offsets)).await,
     }
 }

@@ -154,10 +154,7 @@ impl Origins {
             None => false,
             // The writer explains why it cannot use such a table.
             Some(found) if !found.unique_keys().iter().any(|key| *key == [KEY_COLUMN]) => return Ok(None),
-            Some(_) => {
-                let action = format!("table {} cannot be checked for earlier rows", arrival.table);
-                !D::query(connection, &action, &format!("SELECT 1 FROM {table} LIMIT 1")).await?.is_empty()
-            }
+            Some(_) => has_rows::<D>(connection, &arrival.table).await?,
         };
         let holder = format!("table:{}", arrival.table);
         let origins = written::read::<D>(connection, &self.offset_table, &holder).await?.unwrap_or_default();
@@ -233,6 +230,13 @@ impl Origins {
         }
         report.with_remedy(accept)
     }
+}
+
+/// Whether a table that exists has a row.
+pub(super) async fn has_rows<D: Mirroring>(connection: &mut D::Connection, table: &TableName) -> DriverResult<bool, D> {
+    let action = format!("table {table} cannot be checked for earlier rows");
+    let sql = format!("SELECT 1 FROM {} LIMIT 1", quoted(D::backend(connection), table));
+    Ok(!D::query(connection, &action, &sql).await?.is_empty())
 }
 
 #[cfg(test)]

@@ -24,9 +24,21 @@ pub const KEY_COLUMN: &str = "__key";
 /// The columns that files get: the row's identity, the operation and the record's offset.
 pub const FILE_COLUMNS: [&str; 3] = [KEY_COLUMN, "__op", "__offset"];
 
+const NEW_TOPICS_KEY: &str = "levada.topics.new";
+
 /// Whether a configuration has `preset=table`.
 pub fn is_selected(config: &Config) -> bool {
     config.get(Preset::KEY).is_some_and(|preset| preset.trim().eq_ignore_ascii_case(PRESET))
+}
+
+/// Tells a sink's advice that none of its topics exists yet, so that the rows in its target are another topic's.
+pub fn mark_new_topics(config: &mut Config) {
+    config.insert(NEW_TOPICS_KEY.to_owned(), "true".to_owned());
+}
+
+/// Whether a configuration has the mark of [`mark_new_topics`].
+pub fn has_new_topics(config: &Config) -> bool {
+    config.contains_key(NEW_TOPICS_KEY)
 }
 
 /// The headers of all records of the source with this name.

@@ -12,7 +12,7 @@ use levada_connect::{
     validate,
     worker::VALIDATION_LABEL,
 };
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Severity};
+use levada_connector_api::{Config, ConnectorKind, Diagnostic, DiagnosticKind, Severity};
 use levada_env::{
     crash::ThreadLabel,
     time::{self, Duration},
@@ -54,6 +54,12 @@ pub(crate) async fn advice(monitor: &Monitor, stored: &Config) -> Result<Vec<Dia
         .map_err(|error| HerderError::BadRequest(error.to_string()))?;
     let (options, mut stored) = (Arc::clone(&monitor.herder.options), stored.clone());
     stored.extend(monitor.herder.redaction_state(&stored).await.unwrap_or_default());
+
+    // A sink compares its target with the cluster, as its tasks would.
+    if plugin.info.kind == ConnectorKind::Sink && plugin.is_own() {
+        options.cluster.add_to(&mut stored);
+    }
+
     let advise = move || {
         let _label = ThreadLabel::new(VALIDATION_LABEL);
         Ok(validate::advice(&plugin, &options.policy.presets(), &options.providers, &stored))

@@ -94,6 +94,35 @@ impl Folders {
         outcome
     }
 
+    /// The target records of at most `limit` of the topics that are `wanted`.
+    pub(super) fn records(
+        &self,
+        catalog: &dyn Catalog,
+        limit: usize,
+        wanted: impl Fn(&str) -> bool,
+    ) -> Result<Vec<TargetRecord>, CatalogError> {
+        let top = format!("{}{DIRECTORY}/", self.prefix);
+
+        // A table has one partition.
+        let ending = format!("+0+{:08x}/", self.variant);
+        let mut topics = BTreeSet::new();
+        catalog.list(&top, &mut |name| {
+            let topic = name.strip_prefix(&top).and_then(|rest| rest.split_once(&ending)).map(|(topic, _)| topic);
+            topics.extend(topic.filter(|topic| wanted(topic)).map(str::to_owned));
+            if topics.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+
+        let mut records = Vec::new();
+        for topic in topics {
+            if let StoredRecord::Found(record) =
+                self.read(catalog, &TopicPartition { topic: topic.into(), partition: 0 })?
+            {
+                records.push(record);
+            }
+        }
+        Ok(records)
+    }
+
     pub(super) fn write(
         &self,
         catalog: &dyn Catalog,

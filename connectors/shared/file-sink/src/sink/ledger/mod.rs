@@ -9,6 +9,7 @@ mod bucket_watch;
 mod decision;
 mod end_record;
 mod folders;
+mod forecast;
 mod replaced_root;
 mod reports;
 mod sink;
@@ -16,4 +17,5 @@ mod survey;
 mod tracker;
 
 pub use folders::Folders;
+pub use forecast::occupied_target;
 pub(super) use tracker::Ledger;

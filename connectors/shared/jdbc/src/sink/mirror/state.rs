@@ -278,18 +278,43 @@ impl Store {
         if !self.exists(database, connection).await? {
             return Ok(());
         }
+        let conflict = self.namesake::<D>(connection).await?;
+        conflict.map_or(Ok(()), |conflict| Err(ConnectorError::config(conflict.to_string()).into()))
+    }
+
+    /// The report on a sink with this name and another id that has tables here.
+    pub(super) async fn namesake<D: Mirroring>(
+        &self,
+        connection: &mut D::Connection,
+    ) -> DriverResult<Option<Diagnostic>, D> {
         let states = self.read::<D>(connection, None).await?;
         let is_foreign = |state: &State| !state.is_released && state.mirror_id != self.mirror_id;
-        let Some((topic, state)) = states.iter().find(|(_, state)| is_foreign(state)) else { return Ok(()) };
+        let Some((topic, state)) = states.iter().find(|(_, state)| is_foreign(state)) else { return Ok(None) };
         let id = state.mirror_id.as_ref().map_or_else(|| "no mirror.id".to_owned(), |id| format!("mirror.id={id}"));
-        let sql = format!("DELETE FROM {};", self.rows::<D>(connection, &self.connector, None));
+        let sql = self.forget_all_sql::<D>(connection, &self.connector);
         let text = format!(
             "another sink named {}, with {id}, mirrors topic {topic} into this target; choose another name",
             self.connector
         );
-        let conflict =
-            Diagnostic::stalled(text).with_remedy(Remedy::sql("If that mirror has ended, run in the target", sql));
-        Err(ConnectorError::config(conflict.to_string()).into())
+        Ok(Some(Diagnostic::stalled(text).with_remedy(Remedy::sql("If that mirror has ended, run in the target", sql))))
+    }
+
+    /// Each table that another connector has claimed, as its name in SQL and that connector.
+    pub(super) async fn foreign_claims<D: Mirroring>(
+        &self,
+        connection: &mut D::Connection,
+    ) -> DriverResult<Vec<[String; 2]>, D> {
+        let table = quoted(D::backend(connection), &self.name);
+        let own = D::literal(connection, &self.connector);
+        let sql = format!("SELECT target, connector FROM {table} WHERE target IS NOT NULL AND connector <> {own}");
+
+        let rows = D::query(connection, &format!("table {} cannot be read", self.name), &sql).await?;
+        Ok(rows.into_iter().filter_map(|row| row.try_into().ok()).collect())
+    }
+
+    /// The statement that ends all claims of a connector.
+    pub(super) fn forget_all_sql<D: Mirroring>(&self, connection: &D::Connection, connector: &str) -> String {
+        format!("DELETE FROM {};", self.rows::<D>(connection, connector, None))
     }
 
     /// Gives up all tables, so that another connector can adopt them. The descriptions stay, because a replay needs them.
