@@ -122,7 +122,7 @@ def test_a_late_target_is_told_what_is_read_again(shops, view, cli, scratch):
     expect(page.get_by_label("Notes")).to_contain_text(shop.sink)
     check_layout(view, "add-target-review")
 
-    command = json.loads(shlex.split(page.get_by_label("Commands").locator("pre").inner_text())[-1])
+    command = json.loads(shlex.split(page.get_by_label("Commands").locator("pre").text_content())[-1])
     assert command["config"]["iceberg.tables.upsert-mode-enabled"] == "true"
     page.get_by_role("button", name="Add target").click()
     shop.until(lambda: list((scratch / "tables").rglob("*.parquet")))

@@ -4,6 +4,7 @@ import json
 import pathlib
 import re
 import shlex
+import socket
 import sqlite3
 import tempfile
 from contextlib import closing
@@ -39,6 +40,7 @@ from test_ui_pipelines import (  # noqa: F401
     visible_text,
     wait_for_rows,
 )
+from waiting import wait_for_health
 
 # ruff: noqa: F811
 
@@ -63,6 +65,35 @@ def begin_with_folder(page, directory):
     fill(page, {"Pipeline name": "orders", "Folder": directory / "inbox"})
     page.get_by_role("radio", name="New rows").check()
     continue_to(page, "Records")
+
+
+def is_stopped_by(page, text):
+    """Continues, and expects to stay on the step with this error."""
+    step = page.locator("[aria-current=step]").inner_text()
+    page.get_by_role("button", name="Continue").click()
+    expect(page.locator(".finding.error").first).to_contain_text(text, timeout=PATIENCE_MS)
+    expect(page.locator("[aria-current=step]")).to_have_text(step)
+
+
+def wait_until_healthy(view, *connectors):
+    for name in connectors:
+        wait_for_health(connect.Connect(view.url), name)
+
+
+def browser_storage(page):
+    return page.evaluate("JSON.stringify([{ ...sessionStorage }, { ...localStorage }, history.state, document.cookie])")
+
+
+def begin_with_mariadb(page, directory, request):
+    server = mariadb.Server(directory / "mariadb", "--log-bin=binlog", "--binlog-format=ROW", "--server-id=1",
+                            "--binlog-row-metadata=FULL")
+    request.addfinalizer(server.stop)
+    server.sql("CREATE TABLE copy.items (code int PRIMARY KEY); INSERT INTO copy.items VALUES (7)")
+
+    page.get_by_role("link", name="Database to files").click()
+    page.get_by_role("radio", name="MariaDB").check()
+    fill(page, {"Pipeline name": "shop", "Host": "127.0.0.1", "Port": server.port, "User": "root"})
+    continue_to(page, "Tables")
 
 
 def test_a_database_reaches_parquet_files(lake, empty, shop):
@@ -103,7 +134,7 @@ def test_a_database_reaches_parquet_files(lake, empty, shop):
     fill_more(page, QUICK_FILES)
     continue_to(page, "Review")
     check_layout(empty, "review")
-    commands = page.get_by_label("Commands").locator("pre").all_inner_texts()
+    commands = page.get_by_label("Commands").locator("pre").all_text_contents()
     assert PASSWORD not in visible_text(page)
     assert worker.get("/connectors").body == []
 
@@ -356,16 +387,8 @@ def test_a_bucket_reaches_a_bucket(empty, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("target", ["history", "current tables"])
 def test_mariadb_reaches_iceberg(empty, tmp_path, request, target):
-    server = mariadb.Server(tmp_path / "mariadb", "--log-bin=binlog", "--binlog-format=ROW", "--server-id=1",
-                            "--binlog-row-metadata=FULL")
-    request.addfinalizer(server.stop)
-    server.sql("CREATE TABLE copy.items (code int PRIMARY KEY); INSERT INTO copy.items VALUES (7)")
-
     page = empty.page
-    page.get_by_role("link", name="Database to files").click()
-    page.get_by_role("radio", name="MariaDB").check()
-    fill(page, {"Pipeline name": "shop", "Host": "127.0.0.1", "Port": server.port, "User": "root"})
-    continue_to(page, "Tables")
+    begin_with_mariadb(page, tmp_path, request)
     page.get_by_role("button", name="Columns of copy.items").click()
     expect(page.get_by_label("copy.items.code")).to_be_disabled()
     continue_to(page, "Target")
@@ -393,3 +416,222 @@ def test_mariadb_reaches_iceberg(empty, tmp_path, request, target):
 
     page.get_by_label("Query engine").select_option("Trino")
     expect(statement).to_contain_text("iceberg.catalog.type=rest")
+
+
+def test_a_table_that_would_stop_holds_the_step_until_the_script_has_run(lake, empty, shop):
+    shop.sql("""CREATE ROLE reader LOGIN; CREATE SCHEMA sales; CREATE TABLE sales.leads (id int PRIMARY KEY);
+                INSERT INTO sales.leads VALUES (1); CREATE TABLE log (line text);
+                ALTER TABLE orders ENABLE ROW LEVEL SECURITY""")
+    page = empty.open("new-pipeline/database")
+    fill(page, {"Pipeline name": "shop", "Host": "127.0.0.1", "Port": shop.port, "User": "reader", "Database": "postgres"})
+    continue_to(page, "Tables")
+    page.get_by_label("Let the role publish new tables").check()
+    script = page.locator("main pre")
+    expect(script).to_contain_text("THE ROLE CAN THEN READ", timeout=PATIENCE_MS)
+    run_script(shop.port, "postgres", script.text_content())
+
+    # These obstacles do not keep a connector from being created.
+    shop.sql("ALTER ROLE reader NOBYPASSRLS")
+    is_stopped_by(page, "The database is not prepared yet")
+    expect(page.locator(".reports .effects")).to_contain_text("row-level security may hide rows of public.orders")
+    expect(script).to_contain_text("BYPASSRLS", timeout=PATIENCE_MS)
+    run_script(shop.port, "postgres", script.text_content())
+
+    continue_to(page, "Target")
+    fill(page, {"Directory": lake})
+    fill_more(page, QUICK_FILES)
+    continue_to(page, "Review")
+    views = create(page)
+    shop.sql("CREATE TABLE sales.deals (id int PRIMARY KEY); INSERT INTO sales.deals VALUES (2)")
+    levada.wait_for(lambda: list(lake.glob("shop.sales.deals/*.parquet")), 120, "a new table in another schema arrives")
+    expect(page.locator("p.lead")).to_contain_text("All 6 tables are complete", timeout=PATIENCE_MS)
+    expect(views).to_contain_text("orders")
+    wait_until_healthy(empty, "shop", "shop-sink")
+
+
+def test_a_table_that_the_sink_cannot_write_stops_the_step(empty, node, shop):
+    shop.sql("CREATE ROLE writer LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC; GRANT ALL ON orders TO writer")
+    page = empty.page
+    begin_with_folder(page, node.directory)
+    continue_to(page, "Target")
+    page.get_by_role("radio", name="PostgreSQL").check()
+
+    fill(page, {"Database URL": f"jdbc:postgresql://127.0.0.1:{levada.free_port()}/postgres", "User": "writer"})
+    is_stopped_by(page, "127.0.0.1")
+    fill(page, {"Database URL": f"jdbc:postgresql://127.0.0.1:{shop.port}/postgres"})
+    expect(page.locator(".finding.error, [aria-invalid]")).to_have_count(0)
+    is_stopped_by(page, "lacks the primary key __key")
+
+    shop.sql("ALTER TABLE orders ADD __key text UNIQUE")
+    is_stopped_by(page, "has the rows of an earlier pipeline")
+    shop.sql("DROP TABLE orders")
+    is_stopped_by(page, "can't create tables")
+
+    shop.sql(page.locator(".remedy pre").inner_text())
+    continue_to(page, "Review")
+    create(page)
+    levada.wait_for(lambda: shop.sql("SELECT count(*) FROM orders", check=False) == "2", 120, "the rows arrive")
+    wait_until_healthy(empty, "orders", "orders-sink")
+
+
+def test_input_outlasts_back_a_reload_and_a_cut_connection(lake, empty, shop):
+    shop.sql("ALTER TABLE visits ADD password text DEFAULT 'secret'")
+    page = empty.open("new-pipeline/database")
+    fill(page, {"Pipeline name": "shop", "Host": "127.0.0.1", "Port": shop.port, "User": "app", "Password": PASSWORD,
+                "Database": "postgres"})
+    fill_more(page, {"Excluded columns": r"public\.visits\.password"})
+    continue_to(page, "Tables")
+    page.get_by_role("checkbox", name="public.sessions").uncheck()
+    page.get_by_role("button", name="Columns of public.orders").click()
+    page.get_by_label("public.orders.note").select_option("masked")
+    continue_to(page, "Target")
+    fill(page, {"Directory": lake / "first"})
+    fill_more(page, QUICK_FILES)
+
+    page.go_back()
+    expect(page.get_by_label("public.orders.note")).to_have_value("masked")
+    assert PASSWORD not in browser_storage(page)
+
+    page.reload()
+    expect(page.get_by_label("Host")).to_have_value("127.0.0.1")
+    expect(page.get_by_label("Password")).to_have_value("")
+    fill(page, {"Password": PASSWORD})
+    for step in ("Tables", "Target", "Review"):
+        continue_to(page, step)
+    expect(page.get_by_label("Read", exact=True).locator("li")).to_have_text(["public.orders", "public.visits"])
+    expect(page.get_by_label("Hidden").locator("li")).to_have_text(["public.orders.note is masked", "public.visits.password is left out"])
+    expect(page.get_by_label("Written")).to_contain_text(str(lake / "first"))
+
+    # The node gets each request, and the browser no response.
+    def cut(route):
+        route.fetch()
+        page.route(f"{empty.url}/v1/connectors/**", lambda later: later.abort())
+        route.abort()
+
+    for address in ("connectors", "connectors/shop/resume"):
+        page.route(f"{empty.url}/{address}", cut)
+        page.get_by_role("button", name="Create pipeline").click()
+        expect(page.locator(".finding.error")).to_contain_text("did not respond", timeout=PATIENCE_MS)
+        page.unroute(f"{empty.url}/{address}")
+        page.unroute(f"{empty.url}/v1/connectors/**")
+        assert PASSWORD not in browser_storage(page)
+
+    wait_for_rows(create(page), [(1, Decimal("19.90"), "********"), (2, Decimal(5), "********"), (3, Decimal(7), "********")], "orders")
+    wait_until_healthy(empty, "shop", "shop-sink")
+    assert "shop" not in browser_storage(page)
+
+    # A later target gets no value from before a later rule.
+    worker = connect.Connect(empty.url)
+    assert worker.call("PATCH", "/v1/pipelines/shop", {"exclude_columns": ["public.orders.total"]}).status == 200
+    page.get_by_role("link", name="Add a target").click()
+    fill(page, {"Directory": lake / "first"})
+    is_stopped_by(page, "sink shop-sink writes the same topics")
+    fill(page, {"Directory": lake / "second"})
+    fill_more(page, QUICK_FILES)
+    continue_to(page, "Review")
+    expect(page.get_by_label("Hidden")).to_contain_text("public.orders.total is left out")
+    page.get_by_role("button", name="Add target").click()
+
+    files = lake / "second/shop.public.orders"
+
+    def rows():
+        return duckdb.sql(f"FROM read_parquet('{files}/*.parquet', union_by_name = true)")
+
+    levada.wait_for(lambda: list(files.glob("*.parquet")) and len(rows()) >= 3, 120, "the new target has the rows")
+    assert "19.9" not in str(rows().fetchall())
+    wait_until_healthy(empty, "shop-sink-2")
+
+
+def test_the_form_of_a_mirror_finds_what_would_stop_a_table(empty, shop, scratch):
+    url = f"postgresql://app:{PASSWORD}@127.0.0.1:{shop.port}/postgres"
+    target = f"sqlite:{scratch}/copy.db"
+    worker = connect.Connect(empty.url)
+    assert worker.call("POST", "/v1/mirrors", {"source": url, "target": target, "name": "first", "tables": "public.orders"}).status == 201
+
+    page = empty.open("new-mirror")
+    fill(page, {"Source URL": url, "Target URL": f"sqlite:{scratch}/other.db", "Name of the mirror": "second"})
+    page.get_by_role("button", name="Check").click()
+    expect(page.locator("main")).to_contain_text("Mirror second can be created", timeout=PATIENCE_MS)
+    page.get_by_label("public.sessions").uncheck()
+    expect(page.locator("main")).not_to_contain_text("can be created")
+
+    wait_until_healthy(empty, "first-sink")
+    fill(page, {"Target URL": target})
+    page.get_by_label("Adopt tables").check()
+    assert PASSWORD not in browser_storage(page)
+    page.reload()
+    expect(page.get_by_label("Source URL")).to_have_value(url.replace(f":{PASSWORD}", ""))
+    fill(page, {"Source password": PASSWORD})
+
+    def has_copy():
+        with closing(sqlite3.connect(scratch / "copy.db")) as copy:
+            return copy.execute("SELECT 1 FROM sqlite_master WHERE name = 'orders'").fetchall()
+
+    levada.wait_for(has_copy, 120, "the first mirror has its table")
+    page.get_by_role("button", name="Create mirror").click()
+    expect(page.get_by_label("Checks")).to_contain_text("connector first-sink already mirrors into 1 of these tables (orders)", timeout=PATIENCE_MS)
+    expect(page.get_by_label("public.sessions")).not_to_be_checked()
+
+    page.get_by_label("public.orders").uncheck()
+    page.get_by_role("button", name="Create mirror").click()
+    expect(page.locator("main h1")).to_have_text("second", timeout=PATIENCE_MS)
+    wait_until_healthy(empty, "second-source", "second-sink")
+
+
+def test_a_server_that_hangs_and_an_invalid_file_are_no_dead_end(empty, scratch):
+    page = empty.open("new-pipeline/database")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        fill(page, {"Pipeline name": "shop", "Host": "127.0.0.1", "Port": silent.getsockname()[1], "User": "app", "Database": "shop"})
+        page.get_by_role("button", name="Continue").click()
+        page.get_by_role("button", name="Cancel").click()
+        expect(page.get_by_label("Port")).to_be_enabled()
+        expect(page.locator(".finding.error")).to_have_count(0)
+
+    (scratch / "a.csv").write_text('id,town\n1,Bonn\n2,"cut')
+    (scratch / "b.csv").write_text("id,town\n3,Ulm\n")
+    empty.open("new-pipeline/folder")
+    fill(page, {"Pipeline name": "towns", "Folder": scratch})
+    continue_to(page, "Records")
+    expect(page.get_by_label("First records")).to_contain_text("Ulm")
+    expect(page.locator(".finding.warning")).to_contain_text(["a.csv"])
+
+
+def test_mariadb_reaches_minio(empty, emulators, tmp_path, request):
+    page, store = empty.page, emulators.bucket("minio")
+    begin_with_mariadb(page, tmp_path, request)
+    continue_to(page, "Target")
+    page.get_by_role("radio", name="S3 bucket").check()
+
+    fill_more(page, {"Endpoint": store.endpoint, "Region": store.region, **QUICK_FILES})
+    fill(page, {"Bucket": store.bucket, "Access key ID": store.access_key, "Secret access key": "wrong-secret"})
+    is_stopped_by(page, "secret")
+    assert "wrong-secret" not in browser_storage(page)
+    fill(page, {"Secret access key": store.secret_key})
+    continue_to(page, "Review")
+    expect(page.get_by_label("Written")).to_contain_text(store.bucket)
+
+    create(page)
+    levada.wait_for(lambda: any(key.endswith(".parquet") for key in store.keys()), 120, "the sink has written an object")
+    files = cloud_keys.download(store, tmp_path / "objects", "")
+    assert duckdb.sql(f"SELECT code FROM '{files}/**/*.parquet' WHERE code IS NOT NULL").fetchall() == [(7,)]
+    wait_until_healthy(empty, "shop", "shop-sink")
+
+
+@pytest.mark.slow
+def test_mariadb_reaches_a_rest_catalog(empty, tmp_path, request):
+    page = empty.page
+    with iceberg_servers.servers(tmp_path) as (warehouse, _):
+        begin_with_mariadb(page, tmp_path, request)
+        continue_to(page, "Target")
+        page.get_by_role("radio", name="Iceberg current tables").check()
+        fill(page, {"Catalog URL": f"http://127.0.0.1:{levada.free_port()}"})
+        is_stopped_by(page, "127.0.0.1")
+        fill(page, {"Catalog URL": warehouse.uri})
+        continue_to(page, "Review")
+
+        create(page)
+        expect(page.get_by_label("Target shop-sink")).to_contain_text("Complete until", timeout=PATIENCE_MS)
+        catalog = warehouse.catalog()
+        (table,) = [name for namespace in catalog.list_namespaces() for name in catalog.list_tables(namespace)]
+        assert catalog.load_table(table).scan().to_arrow()["code"].to_pylist() == [7]
+        wait_until_healthy(empty, "shop", "shop-sink")

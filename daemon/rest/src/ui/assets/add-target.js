@@ -1,8 +1,11 @@
 // The view "Add a target": the last two steps of "New pipeline", for the topics of a pipeline that exists.
-import { get, path, post } from "./api.js";
+import { get, path } from "./api.js";
 import { copyable, fill, h, heading } from "./dom.js";
+import { SavedInput } from "./saved-input.js";
+import { createConnectors } from "./wizard-create.js";
 import { JOBS } from "./wizard-jobs.js";
-import { nameCard, reviewStep, targetStep } from "./wizard-steps.js";
+import { reviewStep, tablesSummary } from "./wizard-review.js";
+import { nameCard, targetStep } from "./wizard-steps.js";
 import { Wizard, endOf } from "./wizard.js";
 
 const TITLE = "Add a target";
@@ -24,25 +27,42 @@ async function takenNames(signal) {
   return new Set([...connectors, ...groups.map(({ name }) => /^connect-(.*)/.exec(name)?.[1])]);
 }
 
+/** What the new target gets from the pipeline's source. */
+async function summarize({ name }, signal) {
+  const { has_tables: hasTables, tables, tables_error: error } = await get(path`/v1/pipelines/${name}/settings`, signal);
+  if (!hasTables) {
+    return { read: h("p", {}, `All rows that ${name} has imported, and each new one.`), hidden: h("p", {}, "Only what the source hides.") };
+  }
+
+  const earlier = h("p", {}, "Values from before a mask or an exclusion do not reach the new target.");
+  if (error) {
+    return { read: h("p", {}, `All tables of ${name}, which cannot be listed now: ${error}`), hidden: [h("p", {}, "What the source hides."), earlier] };
+  }
+
+  const { read, hidden } = tablesSummary(tables.filter(table => table.is_selected), false);
+  return { read, hidden: [hidden, earlier] };
+}
+
 function steps(wizard, pipeline, taken) {
-  const { sink } = wizard;
+  const { sink, saved } = wizard;
   const [naming, name] = nameCard("Target name", "The name of its sink connector.");
   wizard.name = pipeline.name;
 
   name.value = `${pipeline.name}-sink`;
   for (let number = 2; taken.has(name.value); number++) name.value = `${pipeline.name}-sink-${number}`;
+  saved.keep("name", name);
 
   async function join() {
     await sink.ready;
     sink.draft.name = name.value.trim();
     if (!sink.draft.name) throw new Error("The target needs a name.");
-    if (taken.has(sink.draft.name)) throw new Error(`A connector ${sink.draft.name} exists, or has left offsets. Choose another name.`);
+    if ((await takenNames()).has(sink.draft.name)) throw new Error(`A connector ${sink.draft.name} exists, or has left offsets. Choose another name.`);
   }
 
   const review = reviewStep(wizard, {
     action: "Add target",
-    about: "An ordinary sink connector. This command would create the same one.",
-    create: () => post("/connectors", { name: sink.draft.name, config: sink.draft.config }),
+    summarize: () => summarize(pipeline, wizard.signal),
+    create: () => createConnectors(saved, [sink.draft], join),
   });
   return [{ ...targetStep(wizard, review, join), content: [naming, sink.element] }, review];
 }
@@ -75,9 +95,10 @@ export async function show({ main, life, parts: [name] }) {
   }
 
   const linkKeys = () => ({ preset: profile.preset, ...topics });
-  const sink = endOf(plugins, job.targets, { role: "sink", title: "Target", linkKeys, life });
+  const saved = new SavedInput(`add-target/${name}`);
+  const sink = endOf(plugins, job.targets, { role: "sink", title: "Target", linkKeys, life, saved });
   fill(main, h("div.wizard", {},
     heading(crumb, TITLE, "The new target reads the pipeline's topics. Nothing changes before you have reviewed it."),
-    new Wizard({ sink }, wizard => steps(wizard, pipeline, taken)).elements));
+    new Wizard({ sink, life, saved }, wizard => steps(wizard, pipeline, taken)).elements));
   return TITLE;
 }

@@ -1,5 +1,5 @@
 // A configuration that is being edited, and what the server says about it. It has no elements.
-import { get, isAdmin, path, post, put, query } from "./api.js";
+import { call, get, isAdmin, path, post, query } from "./api.js";
 import { choicesOf } from "./catalog.js";
 
 /** The server's placeholder for a secret. */
@@ -95,11 +95,12 @@ export class Draft {
 
   /**
    * Returns all findings. The server logs in with the credentials, so only a user's request may call this.
-   * With `strict`, a rule that hides nothing is an error. With `all`, errors do not hide the notes.
+   * With `strict`, whatever would keep the connector from being healthy is an error. With `all`, errors do not hide the notes.
    */
-  async test({ strict = false, all = false } = {}) {
+  async test({ strict = false, all = false, signal } = {}) {
     const kind = this.values["connector.class"];
-    const { findings } = await put(query(path`/v1/connector-plugins/${kind}/config/validate`, { strict, all }), this.config);
+    const to = query(path`/v1/connector-plugins/${kind}/config/validate`, { strict, all });
+    const { findings } = await call("PUT", to, this.config, signal);
     return findings;
   }
 

@@ -1,5 +1,6 @@
 // What the forms that create and edit a mirror share: its settings, and the list of the checks' findings.
 import { choice, duration, field, h, state } from "./dom.js";
+import { HIDDEN } from "./draft.js";
 import { remedyBlock } from "./remedies.js";
 
 const RULES = [
@@ -20,6 +21,16 @@ function keys(control) {
   }));
 }
 
+/** A line with a secret loses its `=`, so that it is rejected until the user has entered it again. */
+function withoutSecrets(text) {
+  const isSuspect = line => /password|secret|token|credential|authorization|key|salt|sas|:\/\//i.test(line);
+  const hidden = line => `${line.split(/[=\s]/)[0].replace(/salt\..*/i, "salt.")} ${HIDDEN}`;
+
+  // A line without a key may continue a secret.
+  const saved = line => !line.includes("=") ? line && HIDDEN : isSuspect(line) ? hidden(line) : line;
+  return text.split("\n").map(saved).join("\n");
+}
+
 /** The fields of a mirror's settings. `changes` returns those that differ from the `stored` ones. */
 export function settingsFields(stored = {}) {
   const rules = RULES.map(([key, name, example]) => ({ key, name, control: area(`For example ${example}`, stored[key]) }));
@@ -34,6 +45,12 @@ export function settingsFields(stored = {}) {
       h("details", {}, h("summary", {}, "Connector keys"), h("div.detail", {}, field("Keys of the source", source), field("Keys of the sink", sink),
         h("p.soft.small", {}, "An empty value removes a key. Other keys stay as they are."))),
     ],
+    keepIn(saved) {
+      for (const { key, control } of rules) saved.keep(key, control);
+      saved.keep("interval", interval);
+      saved.keep("source_config", source, withoutSecrets);
+      saved.keep("sink_config", sink, withoutSecrets);
+    },
     changes: () => ({
       ...Object.fromEntries(rules.filter(({ control }) => control.value !== control.defaultValue).map(({ key, control }) => [key, lines(control)])),
       ...interval.value !== now && { verify_interval_ms: Number(interval.value) },

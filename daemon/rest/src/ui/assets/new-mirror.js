@@ -1,11 +1,12 @@
 // The view that creates a mirror: the two databases, the checks, and a picker for the tables.
 import { advise } from "./advice.js";
 import { ask, counted, field, fill, h, heading } from "./dom.js";
-import { post } from "./api.js";
+import { call } from "./api.js";
 import { curlCommands } from "./commands.js";
 import { HIDDEN } from "./draft.js";
 import { checkList, settingsFields } from "./mirror-form.js";
 import { paged } from "./pager.js";
+import { SavedInput, withoutPassword } from "./saved-input.js";
 import { tablePicker } from "./table-picker.js";
 
 const TITLE = "New mirror";
@@ -33,61 +34,114 @@ function withHiddenSecrets({ name, config }) {
   return { name, config: Object.fromEntries(Object.entries(config).map(shown)) };
 }
 
-export function show({ main }) {
-  const source = input("text", { required: true, placeholder: "postgres://app@db/shop" }), sourcePassword = input("password");
-  const target = input("text", { required: true, placeholder: "sqlite:/var/lib/copies/shop.db" }), targetPassword = input("password");
-  const name = input("text", { placeholder: "The source's database" }), adopt = h("input", { type: "checkbox" });
-  const prefix = input("text", { placeholder: "None" }), settings = settingsFields();
-  const picker = tablePicker({ extra: TARGET_COLUMN }), findings = h("div.detail.gap", { role: "status" });
-  const check = h("button", { type: "submit" }, "Check"), create = h("button.main", { type: "button" }, "Create mirror");
-  const side = (title, ...children) => h("section.card", {}, h("header", {}, h("h2", {}, title)), h("div.pad.detail", {}, children));
-  const form = h("form", {},
-    h("div.cards", {},
-      side("Source", field("Source URL", source), h("p.soft.small", {}, SOURCES), field("Source password", sourcePassword), field("Name of the mirror", name)),
-      side("Target", field("Target URL", target), h("p.soft.small", {}, TARGETS), field("Target password", targetPassword),
-        field("Prefix of the target's schemas", prefix), option(adopt, "Adopt tables that already have rows, and replace these rows")),
-      side("Options", settings.elements)),
-    h("div.row", {}, check, create), findings, picker.element);
-  const lead = "Check lists the tables and what is missing, and changes nothing.";
-  fill(main, heading(h("a", { href: "#/new-pipeline" }, "New pipeline"), TITLE, lead), form);
+const card = (title, ...children) => h("section.card", {}, h("header", {}, h("h2", {}, title)), h("div.pad.detail", {}, children));
 
-  const send = (tables, isDryRun) => post("/v1/mirrors", {
-    source: source.value, target: target.value, name: name.value.trim() || null, tables, adopt: adopt.checked,
-    source_password: sourcePassword.value, target_password: targetPassword.value, dry_run: isDryRun,
+/** The form's cards, and the `request` that they describe. */
+function mirrorFields(saved) {
+  const source = input("text", { required: true, placeholder: "postgres://app@db/shop" });
+  const sourcePassword = input("password");
+  const target = input("text", { required: true, placeholder: "sqlite:/var/lib/copies/shop.db" });
+  const targetPassword = input("password");
+  const name = input("text", { placeholder: "The source's database" });
+  const prefix = input("text", { placeholder: "None" });
+  const adopt = h("input", { type: "checkbox" });
+  const settings = settingsFields();
+
+  for (const [key, control] of Object.entries({ source, target })) saved.keep(key, control, withoutPassword);
+  for (const [key, control] of Object.entries({ name, prefix, adopt })) saved.keep(key, control);
+  settings.keepIn(saved);
+
+  const element = h("div.cards", {},
+    card("Source", field("Source URL", source), h("p.soft.small", {}, SOURCES), field("Source password", sourcePassword), field("Name of the mirror", name)),
+    card("Target", field("Target URL", target), h("p.soft.small", {}, TARGETS), field("Target password", targetPassword),
+      field("Prefix of the target's schemas", prefix), option(adopt, "Adopt tables that already have rows, and replace these rows")),
+    card("Options", settings.elements));
+
+  const request = () => ({
+    source: source.value, target: target.value, name: name.value.trim() || null, adopt: adopt.checked, strict: true,
+    source_password: sourcePassword.value, target_password: targetPassword.value,
     schema_prefix: prefix.value.trim() || null, ...settings.changes(),
   });
-  /** Returns whether the checks have passed. */
-  function report(plan) {
-    const isReady = !plan.findings.some(one => one.is_error);
-    const verdict = plan.exists ? "already exists" : isReady ? "can be created" : "cannot be created yet";
-    fill(findings, h("section.card", {}, h("header", {}, h("h2", {}, `Mirror ${plan.name} ${verdict}`)),
-      h("div.pad", {}, checkList(plan.findings, ["source", "target"]),
-        isReady && h("details.gap", {}, h("summary", {}, "The commands that create its connectors"),
-          curlCommands(plan.connectors.map(withHiddenSecrets))))));
-    findings.scrollIntoView({ block: "nearest" });
-    return isReady;
-  }
-  async function examine() {
-    // The picker needs all tables, and the findings only the chosen ones.
-    const whole = await send(null, true);
-    picker.update(whole.tables);
-    const tables = whole.tables.length ? picker.pattern() : null;
-    report(tables === null ? whole : await send(tables, true));
-  }
-  async function start() {
-    const plan = await send(picker.pattern(), true), filled = plan.tables.filter(one => one.target_has_rows);
-    if (!report(plan) || (filled.length && !await confirmAdoption(filled))) return;
+  return { element, request, addresses: [source, target, prefix] };
+}
 
-    const created = await send(picker.pattern(), false);
+const isReady = plan => !plan.findings.some(one => one.is_error);
+
+function verdictCard(plan) {
+  const verdict = plan.exists ? "already exists" : isReady(plan) ? "can be created" : "cannot be created yet";
+  return h("section.card", {}, h("header", {}, h("h2", {}, `Mirror ${plan.name} ${verdict}`)),
+    h("div.pad", {}, checkList(plan.findings, ["source", "target"]),
+      isReady(plan) && h("details.gap", {}, h("summary", {}, "The commands that create its connectors"),
+        curlCommands(plan.connectors.map(withHiddenSecrets)))));
+}
+
+export function show({ main, life }) {
+  const saved = new SavedInput("new-mirror");
+  const fields = mirrorFields(saved);
+  const picker = tablePicker({ extra: TARGET_COLUMN, choices: saved.part("tables") });
+  const findings = h("div.detail.gap", { role: "status" });
+  const check = h("button", { type: "submit" }, "Check");
+  const create = h("button.main", { type: "button" }, "Create mirror");
+  const controls = h("fieldset", {}, fields.element, h("div.row", {}, check, create), findings, picker.element);
+  const form = h("form", {}, controls);
+
+  const lead = "Check lists the tables and what is missing, and changes nothing.";
+  fill(main, heading(h("a", { href: "#/new-pipeline" }, "New pipeline"), TITLE, lead), saved.notice, form);
+
+  let running = new AbortController();
+  const plan = tables => call("POST", "/v1/mirrors", { ...fields.request(), tables, dry_run: true }, running.signal);
+
+  function report(planned) {
+    fill(findings, verdictCard(planned));
+    findings.scrollIntoView({ block: "nearest" });
+  }
+
+  /** The picker needs all tables, and the findings only the chosen ones. */
+  async function examine() {
+    const whole = await plan(null);
+    picker.update(whole.tables);
+
+    const tables = whole.tables.length ? picker.pattern() : null;
+    const planned = tables === null ? whole : await plan(tables);
+    report(planned);
+    return planned;
+  }
+
+  async function start() {
+    const planned = picker.needsTables() ? await examine() : await plan(picker.pattern());
+    const filled = planned.tables.filter(one => one.target_has_rows);
+    report(planned);
+    if (!isReady(planned) || (filled.length && !await confirmAdoption(filled))) return;
+
+    // The server completes or recognizes a mirror whose creation was interrupted, so a retry is safe.
+    controls.disabled = true;
+    const created = await call("POST", "/v1/mirrors", { ...fields.request(), tables: picker.pattern() });
+    saved.end();
+    if (life.isOver) return;
+
     advise(created.advice);
     location.hash = `#/mirror/${encodeURIComponent(created.name)}`;
   }
+
   async function run(action) {
+    running = new AbortController();
+    const { signal } = running;
     check.disabled = create.disabled = true;
     fill(findings, h("p.finding.soft", {}, "Connecting to the databases…"));
-    await action().catch(error => fill(findings, h("p.finding.error", {}, error.message)));
-    check.disabled = create.disabled = false;
+
+    await action().catch(error => fill(findings, !signal.aborted && h("p.finding.error", {}, error.message)));
+    controls.disabled = check.disabled = create.disabled = false;
   }
+
+  // A check ends with its input, even while it waits for a database.
+  form.addEventListener("input", ({ target }) => {
+    running.abort();
+    fill(findings);
+    if (fields.addresses.includes(target)) picker.update([]);
+  });
+  life.signal.addEventListener("abort", () => running.abort());
+  saved.follow(form);
+
   form.addEventListener("submit", event => { event.preventDefault(); run(examine); });
   create.addEventListener("click", () => form.reportValidity() && run(start));
   return TITLE;

@@ -6,13 +6,21 @@ import { differences, parseExact, stringify } from "./json.js";
 
 const OUTCOMES = { changed: "good", failed: "bad", dropped: "warn" };
 
-/** Shows the preview in `place`. */
+/** Shows the preview in `place`, until the configuration on its page is edited. */
 export async function preview(place, name, config) {
   const body = h("div.pad.detail", {}, h("p.soft", { role: "status" }, "Reading the first records…"));
   const heading = h("h2", { tabindex: "-1" }, "Preview");
   const close = h("button.quiet", { type: "button", onclick: () => fill(place) }, "Close");
   fill(place, h("section.card.preview", { "aria-label": "Preview" },
     h("header", {}, heading, h("span.soft.grow", {}, "Nothing is created or written."), close), body));
+
+  const page = place.closest("main");
+  page.addEventListener("input", function end({ target }) {
+    if (target.type === "search" || target.type === "checkbox") return;
+    page.removeEventListener("input", end);
+    fill(place);
+  });
+
   heading.focus({ preventScroll: true });
   window.scrollTo(0, 0);
   try {

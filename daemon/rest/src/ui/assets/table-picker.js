@@ -14,14 +14,17 @@ const needsNoHelp = ({ access = "full" }) => access === "full";
 
 /**
  * `extra` is a further column, with a `heading` and a function for its `cell`. The picker of a pipeline that exists
- * (`isEdit`) can also reveal columns, and has no box for all tables.
+ * (`isEdit`) can also reveal columns, and has no box for all tables. It begins with the `choices` of an earlier picker,
+ * and keeps that object current.
  */
-export function tablePicker({ extra, isEdit = false } = {}) {
+export function tablePicker({ extra, isEdit = false, choices = {} } = {}) {
   /** By name: the table as the server has `listed` it, whether it `isChosen`, and the `columns` with a new state. */
   let entries = new Map();
   let isMixed = false;
+  /** The same for every table that has been listed, so that a shorter list in between loses no hidden column. */
+  const known = new Map(choices.tables?.map(([name, isChosen, states]) => [name, { isChosen, columns: new Map(states) }]));
 
-  const all = h("input", { type: "checkbox", checked: true, onchange: selectAll });
+  const all = h("input", { type: "checkbox", checked: choices.isAll ?? true, onchange: selectAll });
   const allText = h("span");
   const find = h("input", { type: "search", placeholder: "Find a table or column", "aria-label": "Find a table or column", oninput: draw });
   const total = h("span.soft.grow");
@@ -35,9 +38,10 @@ export function tablePicker({ extra, isEdit = false } = {}) {
 
   // Enter would submit the form around the picker, and a search is no change of the selection.
   find.addEventListener("keydown", event => event.key === "Enter" && event.preventDefault());
-  find.addEventListener("change", event => event.stopPropagation());
+  for (const type of ["input", "change"]) find.addEventListener(type, event => event.stopPropagation());
 
   const chosen = () => [...entries.values()].filter(({ isChosen }) => isChosen);
+  const canFollow = () => [...entries.values()].every(({ listed }) => needsNoHelp(listed));
   const hiddenCount = ({ listed, columns }) =>
     Object.entries(listed.columns).filter(([name, state]) => (columns.get(name) ?? state) !== "clear").length;
 
@@ -86,22 +90,27 @@ export function tablePicker({ extra, isEdit = false } = {}) {
     const lines = pages.take(found).flatMap(entry => [{ entry, create: tableRow }, ...entry.isOpen ? [{ entry, create: columnsRow }] : []]);
     rows(body, lines, ({ entry, create }) => `${create.name} ${entry.listed.table}`, ({ entry, create }) => create(entry));
 
-    const followsNew = [...entries.values()].every(({ listed }) => needsNoHelp(listed));
-    say(allText, followsNew ? "All tables, including future ones" : "All tables");
-    future.hidden = isEdit || followsNew || !all.checked;
+    say(allText, canFollow() ? "All tables, including future ones" : "All tables");
+    future.hidden = isEdit || canFollow() || !all.checked;
     say(total, `${count(chosen().length)} of ${count(entries.size)} selected`);
+
+    choices.isAll = all.checked;
+    choices.tables = [...known].filter(([, entry]) => entry.isChosen !== all.checked || entry.columns.size > 0)
+      .map(([name, entry]) => [name, entry.isChosen, [...entry.columns]]);
   }
 
   function selectAll() {
-    for (const entry of entries.values()) entry.isChosen = all.checked;
+    for (const entry of known.values()) entry.isChosen = all.checked;
     draw();
   }
 
   function entryOf(listed) {
-    const known = entries.get(listed.table);
-    const columns = [...known?.columns ?? []].filter(([name]) => Object.hasOwn(listed.columns, name));
-    const isChosen = isEdit ? listed.is_selected : known?.isChosen ?? all.checked;
-    return [listed.table, { listed, isChosen, isOpen: false, columns: new Map(columns) }];
+    const earlier = known.get(listed.table);
+    const states = [...earlier?.columns ?? []].filter(([name]) => Object.hasOwn(listed.columns, name));
+    const isChosen = isEdit ? listed.is_selected : earlier?.isChosen ?? all.checked;
+
+    known.set(listed.table, { listed, isChosen, isOpen: false, columns: new Map(states) });
+    return [listed.table, known.get(listed.table)];
   }
 
   return {
@@ -116,6 +125,12 @@ export function tablePicker({ extra, isEdit = false } = {}) {
       rows(body, []);
       draw();
     },
+
+    /** Whether a selection waits for its tables to be listed. */
+    needsTables: () => !all.checked && !entries.size,
+
+    /** Whether the source will read new tables without an administrator. */
+    followsNew: () => all.checked && canFollow(),
 
     /** The value of `table.include.list`; null if all tables are wanted, including future ones. */
     pattern() {

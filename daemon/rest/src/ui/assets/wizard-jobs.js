@@ -49,7 +49,13 @@ export const JOBS = {
     href: "#/new-pipeline/database",
     hasTables: true,
     sources: [
-      { title: "PostgreSQL", about: "Logical replication", class: "PostgresConnector", hasScript: true },
+      {
+        title: "PostgreSQL",
+        about: "Logical replication",
+        class: "PostgresConnector",
+        hasScript: true,
+        footprint: "The database gets a replication slot and a publication. Removing the pipeline drops what it has created.",
+      },
       { title: "MySQL", about: "The binary log", class: "MySqlConnector" },
       { title: "MariaDB", about: "The binary log", class: "MariaDbConnector" },
     ],

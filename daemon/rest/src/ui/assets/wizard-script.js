@@ -1,6 +1,6 @@
 // The one script with which an administrator prepares the database of a new source.
 import { post, query } from "./api.js";
-import { copyable, fill, h, save, say, withCode } from "./dom.js";
+import { copyable, fill, h, save, withCode } from "./dom.js";
 import { isError } from "./draft.js";
 
 const OPTIONS = {
@@ -9,6 +9,7 @@ const OPTIONS = {
 };
 /** The keys whose errors the server's script ends: it prepares the role and the publication. */
 const PREPARED_KEYS = ["database.user", "publication.autocreate.mode", "publication.name"];
+const SCRIPTED_KINDS = ["table_not_captured", "row_security", "server_setup", "writes_blocked"];
 /** A change of the selection is checked once the user has paused for this long. */
 const PAUSE_MS = 400;
 
@@ -20,10 +21,11 @@ function statementsOf({ remedies = [] }) {
 }
 
 /** Whether a finding's SQL is needed to capture the selection. Other SQL, as for dropping a slot, needs a decision. */
-const hasRequiredSql = finding => statementsOf(finding).length > 0
-  && (["table_not_captured", "row_security"].includes(finding.kind.name) || (finding.kind.name === "server_setup" && isError(finding)));
+const hasRequiredSql = finding => isError(finding) && SCRIPTED_KINDS.includes(finding.kind.name) && statementsOf(finding).length > 0;
 
-const isPrepared = finding => isError(finding) && PREPARED_KEYS.includes(finding.key) && statementsOf(finding).length > 0;
+/** The server's script may withhold BYPASSRLS, so the statement for row security stays. */
+const isPrepared = finding => isError(finding) && finding.kind.name !== "row_security"
+  && PREPARED_KEYS.includes(finding.key) && statementsOf(finding).length > 0;
 
 /** Whether the role needs the server's script for one of these tables. */
 const needsPreparation = (source, tables) => Boolean(source.system.hasScript) && tables.some(({ access }) => access === "missing");
@@ -44,14 +46,14 @@ function sqlOf(finding) {
  * A card with the script. `inspect` returns the `config`, and its `findings` and `tables` if the role can connect yet.
  * Call `update` when these may have changed, with the findings that are known to need the script.
  */
-export function scriptCard(source, about, inspect) {
-  const chosen = {};
+export function scriptCard({ source, saved }, about, inspect) {
+  const chosen = saved.part("script");
   let requests = 0;
 
   const option = ([name, text]) => h("p", {}, h("label", {},
-    h("input", { type: "checkbox", onchange: ({ target }) => choose(name, target.checked) }), " ", text));
+    h("input", { type: "checkbox", name, onchange: ({ target }) => choose(name, target.checked) }), " ", text));
   const options = h("div", {}, Object.entries(OPTIONS).map(option));
-  const need = h("span.tag.update");
+  const need = h("span.tag.update", {}, "required");
   const output = h("div.script", { role: "status" });
   const details = h("details.pad", { ontoggle: () => update() },
     h("summary", {}, "Script for the database's administrator ", need), h("p.soft", {}, about), options, output);
@@ -63,8 +65,8 @@ export function scriptCard(source, about, inspect) {
   }
 
   function showNeed(needed) {
-    say(need, needed.some(isError) ? "required" : "recommended");
     need.hidden = !needed.length;
+    for (const box of options.querySelectorAll("input")) box.checked = Boolean(chosen[box.name]);
     options.hidden = !source.system.hasScript;
     element.hidden = !source.system.hasScript && !needed.length;
   }
@@ -80,7 +82,7 @@ export function scriptCard(source, about, inspect) {
     if (prepares) parts.push((await post(query("/v1/drafts/preparation", chosen), config)).sql);
 
     const sql = parts.join("\n\n");
-    const reasons = needed.map(finding => h("li", {}, h("span.clip.sentence", {}, withCode(finding.summary ?? finding.message))));
+    const reasons = needed.map(finding => h("li", {}, h("span.clip", {}, withCode(finding.summary ?? finding.message))));
     const content = [
       copyable(sql, "Copy SQL", h("button", { type: "button", onclick: () => save("prepare.sql", "application/sql", sql) }, "Download")),
       needed.length > 0 && h("details", {}, h("summary", {}, "Why it is needed"), h("ul.effects", {}, reasons)),
@@ -91,7 +93,7 @@ export function scriptCard(source, about, inspect) {
   async function update(needed) {
     const request = ++requests;
     if (needed) showNeed(needed);
-    if (needed?.some(isError)) details.open = true;
+    if (needed?.length) details.open = true;
 
     // An outdated script could grant other tables, so it must not stay on the screen.
     fill(output);

@@ -1,11 +1,11 @@
 // The steps of "New pipeline". Each has a `title`, its `content`, and `submit`, which returns whether the next follows.
-import { callText, path } from "./api.js";
-import { curlCommands } from "./commands.js";
+import { callText } from "./api.js";
 import { counted, fill, h, withCode } from "./dom.js";
 import { isError } from "./draft.js";
 import { parseExact } from "./json.js";
 import { sheet } from "./sheet.js";
-import { checkPipeline, createPipeline } from "./wizard-create.js";
+import { checkPipeline, createConnectors, settleAttempt } from "./wizard-create.js";
+import { reviewStep } from "./wizard-review.js";
 import { scriptCard } from "./wizard-script.js";
 import { tablesStep } from "./wizard-tables.js";
 
@@ -29,16 +29,18 @@ export function nameCard(label, help) {
 function sourceStep(wizard, contents) {
   const { source } = wizard;
   const [naming, name] = nameCard("Pipeline name", "Such as `shop`. The connectors, topics and folders or tables are named after it.");
+  wizard.saved.keep("name", name);
 
   async function submit() {
     wizard.name = name.value.trim();
     await source.join(wizard.name);
+    await settleAttempt(wizard.saved);
     await checkPipeline(wizard.name, source.draft);
     return contents.load();
   }
 
   const about = "It creates the role, and lets it read every table. To select tables first, create the role yourself, and take the script from the next step.";
-  const script = scriptCard(source, about, async () => {
+  const script = scriptCard(wizard, about, async () => {
     if (!name.value.trim()) throw new Error("Enter the pipeline's name first.");
     await source.join(name.value.trim());
     return { config: source.draft.config };
@@ -48,10 +50,10 @@ function sourceStep(wizard, contents) {
   return { title: "Source", content: [naming, source.element, script.element], isTest: true, submit };
 }
 
-/** One invalid file fails a preview, but not the connector, which imports the others. So that is only a warning. */
-async function firstRecords({ config }) {
+/** A preview fails if no file is valid, but the connector waits for further ones. So that is only a warning. */
+async function firstRecords({ config }, signal) {
   try {
-    const { records, notes } = parseExact(await callText("POST", "/v1/preview", JSON.stringify({ config })));
+    const { records, notes } = parseExact(await callText("POST", "/v1/preview", JSON.stringify({ config }), signal));
 
     // The notes of an empty preview ask for sample input, which only the API takes.
     if (!records.length) return { records, warnings: ["No rows were found. Of a workbook, only one worksheet is read."] };
@@ -67,11 +69,11 @@ function recordsStep(wizard) {
   const card = h("section.card");
 
   async function load() {
-    const isValid = await source.test();
+    const isValid = await source.test(wizard.signal);
     showErrors(wizard, source);
     if (!isValid) return false;
 
-    const { records, warnings } = await firstRecords(source.draft);
+    const { records, warnings } = await firstRecords(source.draft, wizard.signal);
     const advice = "To select other files, another worksheet or another encoding, go back and open “More options”.";
 
     fill(card,
@@ -85,7 +87,11 @@ function recordsStep(wizard) {
     return true;
   }
 
-  return { title: "Records", content: card, load, submit: () => true };
+  const summarize = () => ({
+    read: h("p", {}, "Each file that is there now, and each one that arrives."),
+    hidden: h("p", {}, "Nothing. Every column arrives in clear."),
+  });
+  return { title: "Records", content: card, load, summarize, submit: () => true };
 }
 
 /** `join` gives the sink its name and its topics, or throws. */
@@ -93,9 +99,10 @@ export function targetStep(wizard, review, join) {
   const { sink } = wizard;
 
   async function submit() {
+    await settleAttempt(wizard.saved);
     await join();
 
-    const isValid = await sink.test();
+    const isValid = await sink.test(wizard.signal);
     showErrors(wizard, sink);
     if (!isValid) return false;
 
@@ -107,48 +114,15 @@ export function targetStep(wizard, review, join) {
   return { title: "Target", content: sink.element, isTest: true, submit };
 }
 
-/** Shows what validation says, and then calls `create`. A wizard without a source extends a pipeline that runs. */
-export function reviewStep(wizard, { action, about, create }) {
-  const ends = [wizard.source, wizard.sink].filter(Boolean);
-  const content = h("div.stack");
-
-  function findingsOf(end) {
-    // The sink's topics appear only once the source runs.
-    const findings = end.findings.filter(({ key }) => !wizard.source || !["topics", "topics.regex"].includes(key));
-    const title = finding => h("summary.clip.sentence", {}, withCode(finding.summary ?? finding.message));
-    return findings.map(finding => h("details", {}, title(finding), end.render(finding, () => wizard.run(() => end.test().then(load)))));
-  }
-
-  async function load() {
-    await Promise.all(ends.map(end => end.draft.describe()));
-    const findings = ends.flatMap(findingsOf);
-    fill(content,
-      findings.length > 0 && h("section.trouble.note.reports", { "aria-label": "Notes" },
-        h("h2", {}, counted(findings.length, "note")), findings),
-      h("section.card", {},
-        h("header", {}, h("h2", {}, ends.map(end => end.system.title).join(" → ")),
-          h("span.soft", {}, about)),
-        h("div.pad", {}, curlCommands(ends.map(({ draft }) => ({ name: draft.name, config: draft.shownValues }))))));
-  }
-
-  async function submit() {
-    await create();
-    location.hash = path`#/pipeline/${wizard.name}`;
-    return false;
-  }
-
-  return { title: "Review", action, content, load, submit };
-}
-
 export function stepsOf(wizard, job) {
   const contents = job.hasTables ? tablesStep(wizard) : recordsStep(wizard);
-  const { source, sink } = wizard;
+  const { source, sink, saved } = wizard;
   const check = () => checkPipeline(wizard.name, source.draft, sink.draft);
 
   const review = reviewStep(wizard, {
     action: "Create pipeline",
-    about: "Two ordinary connectors. These commands would create the same ones.",
-    create: () => check().then(() => createPipeline(source.draft, sink.draft)),
+    summarize: contents.summarize,
+    create: () => createConnectors(saved, [source.draft, sink.draft], check),
   });
   const target = targetStep(wizard, review, () => sink.join(wizard.name).then(check));
   return [sourceStep(wizard, contents), contents, target, review];

@@ -1,19 +1,22 @@
 // The step of "New pipeline" that selects a database's tables, and hides columns before their first snapshot.
-import { post } from "./api.js";
-import { counted, h } from "./dom.js";
+import { call } from "./api.js";
+import { counted, h, withCode } from "./dom.js";
 import { isError } from "./draft.js";
 import { literal, tablePicker } from "./table-picker.js";
 import { TABLES_KEY } from "./wizard-end.js";
+import { tablesSummary } from "./wizard-review.js";
 import { scriptCard, scriptedFindings } from "./wizard-script.js";
 
 /** The keys of the rules, by the state that they give a column. */
 const RULE_KEYS = { masked: "column.mask.with.8.chars", excluded: "column.exclude.list" };
+/** The keys with an error that a second connection would meet too. */
+const ADDRESS_KEYS = ["database.hostname", "database.port"];
 const ABOUT = "It lets the source read and publish the selected tables. Continue once it has been run.";
 
 export function tablesStep(wizard) {
   const { source } = wizard;
-  const picker = tablePicker();
-  const script = scriptCard(source, ABOUT, inspect);
+  const picker = tablePicker({ choices: wizard.saved.part("tables") });
+  const script = scriptCard(wizard, ABOUT, inspect);
   picker.element.addEventListener("change", () => script.update());
 
   /** The picker's patterns in each key. They follow those that the user has typed in the first step. */
@@ -35,13 +38,32 @@ export function tablesStep(wizard) {
     setRules(picker.changedColumns);
   }
 
-  const listTables = () => post("/v1/drafts/tables", source.draft.config);
+  const listTables = (signal, config = source.draft.config) => call("POST", "/v1/drafts/tables", config, signal);
+
+  /** Whether the last test has failed to log in. Failed logins can lock the account, and a server that hangs takes long. */
+  const hasNoConnection = () =>
+    source.findings.some(finding => isError(finding) && (source.draft.isPassword(finding.key) || ADDRESS_KEYS.includes(finding.key)));
+
+  /** The server says what the rules hide, including those that were typed. It lists no excluded column. */
+  async function summarize() {
+    const { config } = source.draft;
+    const tables = await listTables(wizard.signal);
+
+    const others = Object.entries(config).filter(([key]) => !key.startsWith("column."));
+    const hasRules = others.length < Object.keys(config).length;
+    const complete = hasRules ? await listTables(wizard.signal, Object.fromEntries(others)) : tables;
+
+    const states = new Map(tables.map(({ table, columns }) => [table, columns]));
+    const withStates = ({ table, columns }) =>
+      ({ table, columns: { ...Object.fromEntries(Object.keys(columns).map(name => [name, "excluded"])), ...states.get(table) } });
+    return tablesSummary(complete.filter(({ table }) => states.has(table)).map(withStates), picker.followsNew());
+  }
 
   async function inspect() {
     applySelection();
     const { config } = source.draft;
     const tables = await listTables();
-    return { config, tables, findings: await source.draft.test({ all: true }) };
+    return { config, tables, findings: await source.draft.test({ strict: true, all: true }) };
   }
 
   /** Shows the errors of the last test beside their fields, unless the script ends them. Returns both kinds. */
@@ -55,11 +77,9 @@ export function tablesStep(wizard) {
     const { draft } = source;
     draft.change({ [TABLES_KEY]: null });
     setRules(() => []);
-    const isValid = await source.test();
+    const isValid = await source.test(wizard.signal);
 
-    // A rejected password is not tried again, because failed logins can lock the account.
-    const isRejected = source.findings.some(finding => isError(finding) && draft.isPassword(finding.key));
-    const tables = isRejected ? [] : await listTables().catch(error => {
+    const tables = hasNoConnection() ? [] : await listTables(wizard.signal).catch(error => {
       if (isValid) throw error;
       return [];
     });
@@ -75,25 +95,27 @@ export function tablesStep(wizard) {
     picker.update(tables);
     script.update(scripted);
 
-    const next = scripted.some(isError) && " An administrator has to prepare it; the next step has the script.";
+    const next = scripted.length > 0 && " An administrator has to prepare it; the next step has the script.";
     wizard.report([...unplaced, h(isValid ? "p.finding.passed" : "p.finding", {}, `Connected. The database has ${counted(tables.length, "table")}.`, next)]);
     return true;
   }
 
   async function submit() {
     applySelection();
-    const isValid = await source.test();
+    if (await source.test(wizard.signal)) return true;
 
-    // The role may have lost its connection, which its errors then say.
-    const { scripted, errors } = sortFindings(isValid ? [] : await listTables().catch(() => []));
+    const { scripted, errors } = sortFindings(hasNoConnection() ? [] : await listTables(wizard.signal).catch(() => []));
     wizard.report(errors.map(finding => source.render(finding, () => wizard.test())));
 
-    if (scripted.some(isError)) {
+    if (scripted.length) {
       script.update(scripted);
-      wizard.report(h("p.finding.error", {}, "The database is not prepared yet. Have an administrator run the script, and then continue."));
+      wizard.report([
+        h("p.finding.error", {}, "The database is not prepared yet. Have an administrator run the script, or leave out the tables that need it."),
+        h("ul.effects", { tabindex: "0" }, scripted.map(finding => h("li", {}, withCode(finding.summary ?? finding.message)))),
+      ]);
     }
-    return isValid;
+    return false;
   }
 
-  return { title: "Tables", content: [picker.element, script.element], load, submit };
+  return { title: "Tables", content: [picker.element, script.element], load, summarize, submit };
 }

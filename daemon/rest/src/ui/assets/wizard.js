@@ -2,7 +2,9 @@
 import { get } from "./api.js";
 import { findPlugin } from "./catalog.js";
 import { fill, h, heading, say, withCode } from "./dom.js";
+import { SavedInput } from "./saved-input.js";
 import { End } from "./wizard-end.js";
+import { stepHistory } from "./wizard-history.js";
 import { JOBS, jobCards } from "./wizard-jobs.js";
 import { stepsOf } from "./wizard-steps.js";
 
@@ -15,6 +17,10 @@ export function endOf(plugins, all, options) {
   return new End({ ...options, systems });
 }
 
+/** `fetch` throws a `TypeError` if it gets no response. */
+const explained = error =>
+  error instanceof TypeError ? `The node did not respond (${error.message}). Your input is kept, so try again.` : error.message;
+
 export async function show({ main, life, parts: [id] }) {
   const job = JOBS[id];
   if (!job?.sources) {
@@ -26,11 +32,12 @@ export async function show({ main, life, parts: [id] }) {
   }
 
   const { plugins } = await get("/v1/plugins", life.signal);
-  const source = endOf(plugins, job.sources, { role: "source", title: "Source", linkKeys: job.sourceKeys, questions: job.sourceQuestions, life });
-  const sink = endOf(plugins, job.targets, { role: "sink", title: "Target", linkKeys: job.sinkKeys, life });
+  const saved = new SavedInput(`new-pipeline/${id}`);
+  const source = endOf(plugins, job.sources, { role: "source", title: "Source", linkKeys: job.sourceKeys, questions: job.sourceQuestions, life, saved });
+  const sink = endOf(plugins, job.targets, { role: "sink", title: "Target", linkKeys: job.sinkKeys, life, saved });
   fill(main, h("div.wizard", {},
     heading(h("a", { href: "#/new-pipeline" }, TITLE), job.title, job.about),
-    new Wizard({ source, sink }, wizard => stepsOf(wizard, job)).elements));
+    new Wizard({ source, sink, life, saved }, wizard => stepsOf(wizard, job)).elements));
   return TITLE;
 }
 
@@ -40,24 +47,37 @@ export class Wizard {
 
   #steps;
   #index = 0;
+  #life;
+  #advance;
+  #running = new AbortController();
   #trail = h("ol.trail", { "aria-label": "Steps", tabindex: "-1" });
-  #content = h("div.stack");
+  #content = h("fieldset.stack");
   #reports = h("div.reports", { role: "status" });
   #busy = h("span.soft.grow", { role: "status" });
-  #back = h("button", { type: "button", onclick: () => this.#open(this.#index - 1) }, "Back");
+  #cancel = h("button", { type: "button", hidden: true, onclick: () => this.#running.abort() }, "Cancel");
+  #back = h("button", { type: "button", onclick: () => history.back() }, "Back");
   #test = h("button", { type: "button", onclick: () => this.test() }, "Test connection");
   #next = h("button.main", { type: "submit" });
-  #controls = h("fieldset.stack", {},
-    this.#content, this.#reports, h("div.row.actions", {}, this.#back, this.#busy, this.#test, this.#next));
 
-  constructor({ source, sink }, createSteps) {
+  constructor({ source, sink, life, saved }, createSteps) {
     this.source = source;
     this.sink = sink;
+    this.saved = saved;
+    this.#life = life;
     this.#steps = createSteps(this);
+    this.#advance = stepHistory(life, () => this.#index, index => this.#open(index));
 
-    const form = h("form", { oninput: () => fill(this.#reports), onsubmit: event => this.#submit(event) }, this.#controls);
-    this.elements = [this.#trail, form];
+    const form = h("form.stack", { oninput: () => this.#forgetResults(), onsubmit: event => this.#submit(event) },
+      this.#content, this.#reports, h("div.row.actions", {}, this.#back, this.#busy, this.#cancel, this.#test, this.#next));
+    saved.follow(form);
+
+    this.elements = [saved.notice, this.#trail, form];
     this.#open(0);
+  }
+
+  /** It aborts the requests of the running action when the user cancels it, or leaves the step. */
+  get signal() {
+    return AbortSignal.any([this.#running.signal, this.#life.signal]);
   }
 
   /** Adds to the results below the step. */
@@ -73,30 +93,56 @@ export class Wizard {
   /** Runs an action while nothing can be edited, so that its result describes what is on the screen. */
   async run(action) {
     const focused = document.activeElement;
-    this.#controls.disabled = true;
+    this.#running = new AbortController();
+    const { signal } = this;
     fill(this.#reports);
-    say(this.#busy, "Checking…");
+    this.#lock(true);
 
     try {
-      return await action();
+      return await action() && !signal.aborted;
     } catch (error) {
-      this.report(h("p.finding.error", {}, withCode(error.message)));
+      this.report(h("p.finding.error", {}, withCode(explained(error))));
       return false;
     } finally {
-      this.#controls.disabled = false;
-      say(this.#busy, "");
+      if (signal.aborted) fill(this.#reports);
+      this.saved.save();
+      this.#lock(false);
       this.#reports.scrollIntoView({ block: "nearest" });
       (this.#content.querySelector("[aria-invalid]") ?? focused).focus();
     }
   }
 
+  /** Forgets the input, and opens what was created from it. */
+  finish(address) {
+    this.saved.end();
+    if (!this.#life.isOver) location.hash = address;
+  }
+
+  #lock(isLocked) {
+    for (const control of [this.#content, this.#back, this.#test, this.#next]) control.disabled = isLocked;
+
+    // A request that creates a connector cannot be taken back.
+    const isCreating = Boolean(this.#steps[this.#index].action);
+    this.#cancel.hidden = !isLocked || isCreating;
+    say(this.#busy, !isLocked ? "" : isCreating ? "Working…" : "Checking…");
+  }
+
+  #forgetResults() {
+    fill(this.#reports);
+    for (const end of [this.source, this.sink]) end?.forgetFindings();
+  }
+
   async #submit(event) {
     event.preventDefault();
-    if (await this.test()) this.#open(this.#index + 1);
+    if (!await this.test()) return;
+
+    this.#open(this.#index + 1);
+    this.#advance(this.#index);
   }
 
   #open(index) {
     const step = this.#steps[index];
+    this.#running.abort();
     this.#index = index;
 
     const item = ({ title }, at) => h(at < index ? "li.done" : "li", { "aria-current": at === index && "step" }, title);
@@ -104,6 +150,7 @@ export class Wizard {
     fill(this.#content, step.content);
     fill(this.#reports);
 
+    if (index > 0) this.saved.notice?.remove();
     this.#back.hidden = index === 0;
     this.#test.hidden = !step.isTest;
     say(this.#next, step.action ?? "Continue");
