@@ -1414,6 +1414,7 @@ paths:
       summary: The newest commit of the database that the tables of a sink with preset=changes show together
       parameters:
         - {name: sink, in: query, description: "The sink, if the connector is its source", schema: {type: string}}
+        - {name: served, in: query, description: "Fail with 409 unless the catalog serves this moment of current tables, or a later one", schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -1459,7 +1460,7 @@ paths:
       operationId: getFreshness
       summary: How current each table of a sink with a preset is, or for a source, each table in all such sinks
       parameters:
-        - {name: served, in: query, description: "An Iceberg sink. The response waits until the catalog serves its commits, for up to 5 s", schema: {type: string}}
+        - {name: served, in: query, description: "An Iceberg sink. Its tables are then complete only as far as the catalog serves them", schema: {type: string}}
       responses:
         "200":
           description: OK

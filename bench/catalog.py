@@ -1,11 +1,15 @@
 """The node's Iceberg catalog over many current tables: loads, listings, and commits beside many readers.
 
-The tables are in a directory. The peer is Iceberg's reference
+The tables are in a directory, and the first thousand have a row. The peer is Iceberg's reference
 catalog, which gets the metadata of one of those tables and keeps it in memory."""
 import argparse
 import contextlib
+import ctypes
 import http.client
 import json
+import os
+import pathlib
+import struct
 import subprocess
 import threading
 import time
@@ -21,10 +25,13 @@ import postgres
 from iceberg_readers import JAVA, classpath
 
 TABLES = "/iceberg/v1/current/namespaces/public/tables"
+TABLES_WITH_ROWS = 1000
 LOADS = 200
 READERS = 100
 COMMITS = 10
 LIMIT_SECONDS = 3600
+IN_OPEN = 0x20
+INOTIFY_EVENT = struct.Struct("iIII")
 
 
 class Client:
@@ -51,12 +58,53 @@ def median_ms(call: Callable[[int], object], count: int) -> float:
     return float(median(times))
 
 
+def count_opens(directories: list[pathlib.Path], work: Callable[[], object]) -> int:
+    """How often these directories or their files are opened during `work`. Each would be a request to a bucket."""
+    libc = ctypes.CDLL(None)
+    with open(libc.inotify_init1(os.O_NONBLOCK), "rb") as queue:
+        for directory in directories:
+            assert libc.inotify_add_watch(queue.fileno(), bytes(directory), IN_OPEN) > 0, directory
+        work()
+        events = queue.read() or b""
+
+    count = offset = 0
+    while offset < len(events):
+        offset += INOTIFY_EVENT.size + INOTIFY_EVENT.unpack_from(events, offset)[-1]
+        count += 1
+    return count
+
+
+def metadata_directory(node: Any, number: int) -> pathlib.Path:
+    return pathlib.Path(node.directory, f"current/shop/public/t{number}/metadata")
+
+
 def loads(node: Any, count: int) -> dict[str, float]:
     """Loads so many different tables. The CPU includes the node's background work."""
     client = Client(node.rest_url)
-    before = cpu_seconds(node.pid)
-    time_ms = median_ms(lambda number: client.call(f"{TABLES}/t{number}"), count)
-    return {"ms": time_ms, "cpu_ms": (cpu_seconds(node.pid) - before) * 1000 / count}
+    figures = {}
+
+    def work() -> None:
+        before = cpu_seconds(node.pid)
+        figures["ms"] = median_ms(lambda number: client.call(f"{TABLES}/t{number}"), count)
+        figures["cpu_ms"] = (cpu_seconds(node.pid) - before) * 1000 / count
+
+    opens = count_opens([metadata_directory(node, number) for number in range(count)], work)
+    return figures | {"store_requests": opens / count}
+
+
+def wait_until_listed(node: Any, tables: int) -> float:
+    """Returns the milliseconds of the first listing that has so many tables. The node cannot have known that one."""
+    client = Client(node.rest_url)
+    deadline = time.monotonic() + LIMIT_SECONDS
+    while time.monotonic() < deadline:
+        began = time.perf_counter()
+        body = client.call(TABLES)
+        took_ms = (time.perf_counter() - began) * 1000
+
+        if len(json.loads(body)["identifiers"]) == tables:
+            return took_ms
+        time.sleep(1)
+    raise TimeoutError(f"the catalog does not list {tables} tables")
 
 
 @contextlib.contextmanager
@@ -81,7 +129,7 @@ def readers(url: str, count: int) -> Iterator[None]:
 
 def commit_ms(node: Any, server: Any) -> float:
     """The time from a change to its commit, without the catalog."""
-    hint = node.directory / "current/shop/public/t0/metadata/version-hint.text"
+    hint = metadata_directory(node, 0) / "version-hint.text"
 
     def commit(_: int) -> None:
         before = hint.read_text()
@@ -109,10 +157,14 @@ def peer_ms(metadata: dict[str, Any]) -> float:
         return median_ms(lambda _: client.call("/v1/namespaces/public/tables/t"), LOADS)
 
 
+def create_table(number: int) -> str:
+    row = f"INSERT INTO t{number} VALUES (1, 0);" if number < TABLES_WITH_ROWS else ""
+    return f"CREATE TABLE t{number} (id int PRIMARY KEY, amount int); {row}"
+
+
 def start_pipeline(node: Any, server: Any, tables: int) -> None:
     for first in range(0, tables, 200):
-        numbers = range(first, min(first + 200, tables))
-        server.sql("".join(f"CREATE TABLE t{n} (id int PRIMARY KEY, amount int); INSERT INTO t{n} VALUES (1, 0);" for n in numbers))
+        server.sql("".join(map(create_table, range(first, min(first + 200, tables)))))
 
     rest = connect.Connect(node.rest_url)
     source = {"connector.class": "PostgresSource", "preset": "changes", "topic.prefix": "shop", "database.hostname": "127.0.0.1",
@@ -122,8 +174,10 @@ def start_pipeline(node: Any, server: Any, tables: int) -> None:
     assert rest.create("shop", source).status == 201
     assert rest.create("current", sink).status == 201
 
-    wait = [levada.BINARY, "freshness", "current", "--moment", "--wait", f"{LIMIT_SECONDS}s", "--url", node.rest_url]
-    subprocess.run(wait, check=True, stdout=subprocess.DEVNULL)
+    for condition in (["--until", "now"], ["--moment"]):
+        wait = [levada.BINARY, "freshness", "current", *condition, "--wait", f"{LIMIT_SECONDS}s", "--url", node.rest_url]
+        subprocess.run(wait, check=True, stdout=subprocess.DEVNULL)
+    wait_until_listed(node, tables)
 
 
 def main(options: argparse.Namespace) -> None:
@@ -131,19 +185,23 @@ def main(options: argparse.Namespace) -> None:
     with postgres.temporary_server(fsync="off", max_locks_per_transaction="1024") as server:
         node = daemon("catalog")
         try:
-            start_pipeline(node, server, tables)
-            client = Client(node.rest_url)
+            began = time.monotonic()
+            start_pipeline(node, server, tables - 1)
+            figure("catalog", job="setup", tables=tables, seconds=time.monotonic() - began)
 
-            first_ms = median_ms(lambda _: client.call(TABLES), 1)
-            assert len(json.loads(client.call(TABLES))["identifiers"]) == tables
+            server.sql(create_table(tables - 1))
+            first_ms = wait_until_listed(node, tables)
+            client = Client(node.rest_url)
             figure("catalog", job="list", tables=tables, first_ms=first_ms, ms=median_ms(lambda _: client.call(TABLES), 20))
             for job in ("first load", "known load"):
-                figure("catalog", job=job, tables=tables, **loads(node, min(LOADS, tables)))
+                figure("catalog", job=job, tables=tables, **loads(node, min(LOADS, tables - 1)))
 
             for count in (0, READERS):
                 with readers(node.rest_url, count):
                     figure("catalog", job="commit", readers=count, ms=commit_ms(node, server))
 
+            # The node closes a connection that has been idle.
+            client = Client(node.rest_url)
             metadata = json.loads(client.call(f"{TABLES}/t0"))["metadata"]
             snapshots = len(metadata["snapshots"])
             figure("catalog", job="one table", snapshots=snapshots, ms=median_ms(lambda _: client.call(f"{TABLES}/t0"), LOADS))

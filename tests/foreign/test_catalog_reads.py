@@ -3,23 +3,27 @@
 `LEVADA_TEST_SEEDS` is the number of slow runs of the seeded test.
 """
 import contextlib
+import json
 import random
+import subprocess
 import threading
 import time
+import urllib.parse
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka.admin import AclBinding
+from confluent_kafka import Producer
+from confluent_kafka.admin import AclBinding, AclBindingFilter
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.exceptions import BadRequestError, NoSuchTableError
 
 import admin
 import connect
 import levada
-from iceberg_readers import Warehouse, duckdb_query
+from iceberg_readers import JAVA, Warehouse, classpath, duckdb_query
 from test_changes import create, pg, source  # noqa: F401
 from test_changes_edges import cli
 from test_changes_random import SEEDS, SLOW
@@ -49,6 +53,44 @@ def ids(catalog: RestCatalog, *table: str) -> list[int]:
 def wait_until_complete(node: levada.Daemon, *names: str) -> None:
     for name in names:
         run_command(node, "freshness", name, "--until", "now", "--wait", "100s")
+
+
+def all_responses(node: levada.Daemon, warehouse: str) -> Iterator[tuple[str, Any]]:
+    """The bodies of all routes and of their errors, each with the name of its class in Iceberg's Java library."""
+    client = connect.Connect(f"{node.rest_url}/iceberg/v1")
+
+    def call(path: str, status: int = 200, method: str = "GET") -> Any:
+        response = client.call(method, path)
+        assert response.status == status, response
+        return response.body
+
+    config = call(f"/config?warehouse={warehouse}")
+    yield "ConfigResponse", config
+
+    base = f"/{config['overrides']['prefix']}/namespaces"
+    namespaces = call(base)
+    yield "ListNamespacesResponse", namespaces
+
+    for (namespace,) in namespaces["namespaces"]:
+        path = f"{base}/{urllib.parse.quote(namespace, safe='')}"
+        tables = call(f"{path}/tables")
+        yield "GetNamespaceResponse", call(path)
+        yield "ListTablesResponse", tables
+
+        for table in tables["identifiers"]:
+            yield "LoadTableResponse", call(f"{path}/tables/{urllib.parse.quote(table['name'], safe='')}")
+
+    for path in ("/config?warehouse=missing", f"{base}/missing", f"{base}/public/tables/missing"):
+        yield "ErrorResponse", call(path, 404)
+    yield "ErrorResponse", call("/config?warehouse=current@yesterday", 400)
+    yield "ErrorResponse", call(base, 403, "POST")
+
+
+def check_against_specification(responses: list[tuple[str, Any]]) -> None:
+    """No package has Iceberg's OpenAPI document, so the models of its reference implementation stand in for it."""
+    command = [*JAVA, "-cp", classpath("catalog"), Path(__file__).parent / "iceberg/Responses.java"]
+    done = subprocess.run(command, input=json.dumps(responses), capture_output=True, text=True, check=False, timeout=120)
+    assert done.stdout.split() == [name for name, _ in responses], done.stderr
 
 
 class Transfers:
@@ -142,6 +184,22 @@ class Transfers:
     def migrate(self) -> None:
         self.server.sql(f"ALTER TABLE {self.dice.choice(self.pair)} ADD c{self.count} text")
 
+    def write_with_a_client(self) -> None:
+        """A plain client copies events to a topic under the source's prefix. Its table must follow, and hold up no moment."""
+
+        def copied() -> int:
+            with contextlib.suppress(NoSuchTableError):
+                return sum(open_catalog(self.asked).load_table(("shop__app", "copy")).scan().to_arrow()["moves"].to_pylist())
+            return 0
+
+        producer = Producer({"bootstrap.servers": self.node.bootstrap})
+        admin.create_topic(self.node.bootstrap, "shop.app.copy", 1)
+        for event in admin.read_all(self.node.bootstrap, f"shop.public.{self.pair[0]}")[-2:]:
+            before = copied()
+            producer.produce("shop.app.copy", event.value(), event.key(), headers=event.headers())
+            assert producer.flush(60) == 0
+            levada.wait_for(lambda before=before: copied() > before, 60, self.node.log_tail)
+
     def add_tasks(self) -> None:
         run_command(self.node, "connectors", "config", "current", "--set", "tasks.max=3")
 
@@ -158,7 +216,7 @@ class Transfers:
         self.asked = worker
 
 
-SHORT = [Transfers.kill, Transfers.migrate, Transfers.add_tasks]
+SHORT = [Transfers.kill, Transfers.migrate, Transfers.write_with_a_client, Transfers.add_tasks]
 ALL = [*SHORT, Transfers.kill, Transfers.move_sink, Transfers.migrate]
 
 
@@ -203,6 +261,8 @@ def test_the_catalog_follows_the_tables_under_their_own_names(daemons: Any, pg: 
     pinned = open_catalog(node, "current@now")
     timestamp = connect.Connect(node.rest_url).get("/v1/connectors/current/moment").body["timestamp"]
 
+    check_against_specification([it for name in ("current", "current@now", "history") for it in all_responses(node, name)])
+
     pg.sql("INSERT INTO orders VALUES (2); ALTER TABLE old RENAME TO new; DROP TABLE dropped")
     after = before - {("public", "old"), ("public", "dropped")} | {("public", "new")}
     levada.wait_for(lambda: listed(catalog) == after, 60, lambda: listed(catalog))
@@ -218,7 +278,6 @@ def test_the_catalog_follows_the_tables_under_their_own_names(daemons: Any, pg: 
         pinned.load_table("public.new")
 
 
-@pytest.mark.slow
 def test_a_sink_without_a_preset_lists_only_its_own_tables(daemons: Any) -> None:
     node = daemons()
     rest = connect.Connect(node.rest_url)
@@ -258,12 +317,32 @@ def guarded_cluster(request: Any, scratch: Path) -> Iterator[str]:
 
 def test_records_flow_without_a_moment_where_acls_deny_the_cuts(guarded_cluster: str, workers: Any, pg: Any) -> None:  # noqa: F811
     denied = {"hidden": "ALL", "unwritable": "WRITE", "unreadable": "READ"}
-    acls = [AclBinding("TOPIC", f"__levada-cuts.{prefix}", "LITERAL", "User:ANONYMOUS", "*", *rule)
-            for prefix, operation in denied.items() for rule in (("ALL", "ALLOW"), (operation, "DENY"))]
     client = admin.client(guarded_cluster)
-    for created in client.create_acls(acls).values():
-        created.result(60)
 
+    def deny() -> None:
+        acls = [AclBinding("TOPIC", f"__levada-cuts.{prefix}", "LITERAL", "User:ANONYMOUS", "*", *rule)
+                for prefix, operation in denied.items() for rule in (("ALL", "ALLOW"), (operation, "DENY"))]
+        for created in client.create_acls(acls).values():
+            created.result(60)
+
+    def have_rows(expected: list[int]) -> bool:
+        with contextlib.suppress(NoSuchTableError):
+            return all(ids(open_catalog(worker, f"{prefix}-tables"), "public", "orders") == expected for prefix in denied)
+        return False
+
+    def pins() -> list[Any]:
+        return [worker.rest.get(f"/iceberg/v1/config?warehouse={prefix}-tables@now") for prefix in denied]
+
+    def check_flow_without_a_moment(new_id: int) -> None:
+        pg.sql(f"INSERT INTO orders VALUES ({new_id})")
+        levada.wait_for(lambda: have_rows(list(range(1, new_id + 1))), 120, worker.log_tail)
+        levada.wait_for(lambda: all(pin.status == 400 and "With ACLs" in pin.text for pin in pins()), 60, pins)
+
+        for name in (name for prefix in denied for name in (prefix, f"{prefix}-tables")):
+            health = worker.rest.get(f"/v1/connectors/{name}/health").body
+            assert health["health"] == "HEALTHY", health
+
+    deny()
     pg.sql("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)")
     worker = workers(guarded_cluster, ["exactly.once.source.support=enabled"]).start()
     for prefix in denied:
@@ -271,18 +350,14 @@ def test_records_flow_without_a_moment_where_acls_deny_the_cuts(guarded_cluster:
         assert worker.rest.create(prefix, source(pg, **{"topic.prefix": prefix})).status == 201
         assert worker.rest.create(f"{prefix}-tables", sink).status == 201
 
-    def have_rows(expected: list[int]) -> bool:
-        with contextlib.suppress(NoSuchTableError):
-            return all(ids(open_catalog(worker, f"{prefix}-tables"), "public", "orders") == expected for prefix in denied)
-        return False
-
     levada.wait_for(lambda: have_rows([1]), 120, worker.log_tail)
-    pg.sql("INSERT INTO orders VALUES (2)")
-    levada.wait_for(lambda: have_rows([1, 2]), 120, worker.log_tail)
+    check_flow_without_a_moment(2)
 
-    for prefix in denied:
-        for name in (prefix, f"{prefix}-tables"):
-            health = worker.rest.get(f"/v1/connectors/{name}/health").body
-            assert health["health"] == "HEALTHY", health
-        with pytest.raises(BadRequestError, match="With ACLs"):
-            open_catalog(worker, f"{prefix}-tables@now")
+    for deleted in client.delete_acls([AclBindingFilter("TOPIC", None, "ANY", None, None, "ANY", "DENY")]).values():
+        deleted.result(60)
+    levada.wait_for(lambda: all(pin.status == 200 for pin in pins()), 120, pins)
+
+    # The catalog must not keep its readers at the last moment.
+    deny()
+    check_flow_without_a_moment(3)
+    wait_until_complete(worker, *(f"{prefix}-tables" for prefix in denied))

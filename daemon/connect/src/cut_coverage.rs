@@ -1,14 +1,12 @@
-//! Decides which cuts cover a topic (invariant 19). Pure.
+//! Decides which cuts may cover a topic, by its name (invariant 19). Pure.
 //!
-//! A full cut lists every topic with its source's prefix, but the later ones follow only the source's own. A sink that took
-//! another source's topic for covered would hold its records back until the next full cut, for up to an hour.
+//! Other clients can write under a source's prefix too. The cuts do not list their topics.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A source on a sink's cluster.
 #[derive(Default)]
 pub(crate) struct Feeder {
-    pub name: String,
     /// What begins its topics, if it has a prefix.
     pub namespace: Option<String>,
     /// The topic of its cuts, if it is a change log that has them.
@@ -21,13 +19,10 @@ pub(crate) struct Feeder {
 pub struct CutCoverage {
     /// The topic of the cuts, by what begins the topics of a source.
     namespaces: BTreeMap<String, Option<String>>,
-    /// The topics in a namespace with cuts that only other sources write.
-    foreign: BTreeSet<String>,
 }
 
 impl CutCoverage {
-    /// `written` returns the topics that a source has written.
-    pub(crate) fn of(sources: &[Feeder], written: impl Fn(&str) -> Vec<String>) -> Self {
+    pub(crate) fn of(sources: &[Feeder]) -> Self {
         let (with_cuts, others): (Vec<_>, Vec<_>) = sources.iter().partition(|source| source.cuts.is_some());
 
         // Of two sources with one prefix, that with cuts counts. If both write cuts, those describe neither.
@@ -37,20 +32,7 @@ impl CutCoverage {
             let cuts = source.cuts.clone().filter(|_| writers.count() <= 1);
             coverage.namespaces.extend(source.namespace.clone().map(|namespace| (namespace, cuts)));
         }
-        if coverage.is_empty() {
-            return coverage;
-        }
-
-        // A stopped source with a prefix may have left its topics to a successor.
-        let writers = others.iter().filter(|source| !source.is_stopped || source.namespace.is_none());
-        let topics = writers.flat_map(|source| written(&source.name));
-        let mut foreign: BTreeSet<_> = topics.filter(|topic| coverage.cuts_of(topic).is_some()).collect();
-        if !foreign.is_empty() {
-            for topic in with_cuts.iter().flat_map(|source| written(&source.name)) {
-                foreign.remove(&topic);
-            }
-        }
-        Self { foreign, ..coverage }
+        coverage
     }
 
     /// Whether no topic has cuts.
@@ -61,7 +43,7 @@ impl CutCoverage {
     /// The topic of the cuts that cover a topic. One source's prefix may begin with another's, so the longest counts.
     pub(crate) fn cuts_of(&self, topic: &str) -> Option<&String> {
         let (_, cuts) = self.namespaces.iter().rfind(|(namespace, _)| topic.starts_with(*namespace))?;
-        cuts.as_ref().filter(|_| !self.foreign.contains(topic))
+        cuts.as_ref()
     }
 }
 
@@ -69,30 +51,20 @@ impl CutCoverage {
 mod tests {
     use super::*;
 
-    /// A source whose name lists the topics that it has written.
-    fn source(topics: &str, has_prefix: bool, has_cuts: bool, is_stopped: bool) -> Feeder {
-        Feeder {
-            name: topics.to_owned(),
-            namespace: has_prefix.then(|| "shop.".to_owned()),
-            cuts: has_cuts.then(|| "cuts".to_owned()),
-            is_stopped,
-        }
+    fn source(has_cuts: bool, is_stopped: bool) -> Feeder {
+        Feeder { namespace: Some("shop.".to_owned()), cuts: has_cuts.then(|| "cuts".to_owned()), is_stopped }
     }
 
     #[test]
-    fn cuts_cover_no_topic_that_only_another_source_writes() {
-        for (case, other, expected) in [
-            ("an import", source("shop.b", false, false, false), [true, false]),
-            ("a stopped import", source("shop.b", false, false, true), [true, false]),
-            ("one prefix", source("shop.a shop.b", true, false, false), [true, false]),
-            ("one topic of cuts", source("shop.b", true, true, false), [false, false]),
-            ("a predecessor", source("shop.b", true, false, true), [true, true]),
-            ("a predecessor with cuts", source("shop.b", true, true, true), [true, true]),
+    fn cuts_cover_a_prefix_unless_two_sources_write_them() {
+        for (case, other, is_covered) in [
+            ("one prefix", source(false, false), true),
+            ("one topic of cuts", source(true, false), false),
+            ("a predecessor with cuts", source(true, true), true),
         ] {
-            let sources = [source("shop.a", true, true, false), other];
-            let coverage = CutCoverage::of(&sources, |name| name.split(' ').map(str::to_owned).collect());
+            let coverage = CutCoverage::of(&[source(true, false), other]);
 
-            assert_eq!(["shop.a", "shop.b"].map(|topic| coverage.cuts_of(topic).is_some()), expected, "{case}");
+            assert_eq!(coverage.cuts_of("shop.a").is_some(), is_covered, "{case}");
         }
     }
 }

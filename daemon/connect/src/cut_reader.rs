@@ -1,12 +1,18 @@
 //! Reads the cuts of a change log outside of any group, so that they never become a sink's records or offsets (ADR 24).
 
-use levada_bus::{Bus, ConsumerOptions, Result};
+use levada_bus::{Bus, BusError, ConsumerOptions, Result};
 use levada_connector_api::TopicPartition;
+use levada_kafka_wire::ErrorCode;
 use levada_table_sync::consistency::{Chain, Cut, Step};
 
 /// A search begins this many offsets before the topic's end. Each further attempt begins several times as early.
 const FIRST_DISTANCE: i64 = 64;
 const DISTANCE_FACTOR: i64 = 4;
+
+/// Whether ACLs have denied a request for the topic of the cuts.
+pub(crate) fn is_denied(error: &BusError) -> bool {
+    matches!(error, BusError::Rejected { code, .. } if *code == ErrorCode::TopicAuthorizationFailed.name())
+}
 
 /// Follows one source's cuts. It holds one fetch of them, and the rest stays in the log (invariant 9).
 #[derive(Debug)]
@@ -48,7 +54,12 @@ impl CutReader {
         let positions = bus.group_positions(&self.consumer).await?.partitions;
         let Some(log) = positions.iter().find(|log| log.partition == self.partition) else {
             self.chain = Chain::default();
-            return Ok(None);
+
+            // A listing also lacks a topic that ACLs hide.
+            return match bus.peek(&self.consumer, &self.partition, 0).await {
+                Err(error) if is_denied(&error) => Err(error),
+                _ => Ok(None),
+            };
         };
 
         // A fetch is also empty if retention has overtaken the reader, or if the topic was recreated.

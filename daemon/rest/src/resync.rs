@@ -55,7 +55,7 @@ pub(crate) async fn freshness(
     let served = query.first("served").filter(|sink| is_iceberg_sink(view, sink));
     if view.describe(name).ok_or_else(|| not_found(name))?.kind != "sink" {
         if let Some(sink) = served {
-            rest.repairs.update_catalog(name, sink).await;
+            return Ok(Json(rest.repairs.served_freshness(name, sink).await));
         }
         return Ok(Json(rest.repairs.freshness(name).await));
     }

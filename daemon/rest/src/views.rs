@@ -93,8 +93,10 @@ pub(crate) async fn moment(
     let sink = query.first("sink");
     require_connectors(&rest, name, sink)?;
 
+    let is_served = query.first("served") == Some("true");
     if let Some(sink) = sink {
-        return Ok(Json(rest.repairs.moment(name, sink).await?));
+        let moment = if is_served { rest.repairs.served_moment(name, sink) } else { rest.repairs.moment(name, sink) };
+        return Ok(Json(moment.await?));
     }
     if rest.herder.view().describe(name).is_some_and(|connector| connector.kind == "source") {
         return Err(RestError::bad_request(format!(
@@ -103,7 +105,8 @@ pub(crate) async fn moment(
     }
 
     let source = rest.repairs.source_of_moment(name, None).await?;
-    Ok(Json(control.moment(&source, name).await?))
+    let moment = if is_served { control.served_moment(&source, name) } else { control.moment(&source, name) };
+    Ok(Json(moment.await?))
 }
 
 /// `GET /v1/connectors/{connector}/complete-periods`.

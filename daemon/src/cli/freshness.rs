@@ -55,6 +55,13 @@ impl FreshnessArgs {
         self.tables.is_empty() || self.tables.iter().any(|wanted| wanted == table)
     }
 
+    /// The selected tables of a response.
+    fn selected(&self, data: &Value) -> Result<Vec<CopyFreshness>, CliError> {
+        let mut copies: Vec<CopyFreshness> = decode(data)?;
+        copies.retain(|copy| self.selects(&copy.table));
+        Ok(copies)
+    }
+
     /// The message for a named table that is not among the `known` ones.
     fn unknown_table<'a>(&self, known: impl Iterator<Item = &'a String> + Clone) -> Option<String> {
         let table = self.tables.iter().find(|table| known.clone().all(|name| name != *table))?;
@@ -74,15 +81,19 @@ fn time_ms(text: &str) -> Result<i64, &'static str> {
 /// Runs `levada freshness`.
 pub(super) fn run(arguments: &FreshnessArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
+    let waiter =
+        Waiter { rest: &rest, started: Instant::now(), limit: Duration::from_millis(arguments.wait.unwrap_or(0)) };
     if arguments.moment {
-        return print_moment(&rest, arguments);
+        return print_moment(&waiter, arguments);
     }
 
-    let copies = block_on(selected_copies(&rest, arguments))?;
+    let copies = block_on(selected_copies(&waiter, arguments))?;
 
-    if arguments.until.is_some() && shortfall(&copies, arguments).is_none() {
-        for of_sink in copies.chunk_by(|one, other| one.sink == other.sink) {
-            block_on(wait_for_catalog(&rest, &of_sink[0].sink))?;
+    // A query may follow at once.
+    let mut reason = shortfall(&copies, arguments);
+    for of_sink in copies.chunk_by(|one, other| one.sink == other.sink) {
+        if reason.is_none() && arguments.until.is_some() {
+            reason = block_on(catalog_shortfall(&waiter, &of_sink[0].sink, arguments))?;
         }
     }
 
@@ -102,55 +113,72 @@ pub(super) fn run(arguments: &FreshnessArgs) -> Result<(), CliError> {
         }
     }
 
-    shortfall(&copies, arguments).map_or(Ok(()), |reason| Err(CliError::drift(reason)))
+    reason.map_or(Ok(()), |reason| Err(CliError::drift(reason)))
 }
 
 /// The selected tables, once they are complete or the wait is over.
-async fn selected_copies(rest: &Rest, arguments: &FreshnessArgs) -> Result<Vec<CopyFreshness>, CliError> {
-    let mirror = connectors_of(rest, &arguments.connector).await?;
+async fn selected_copies(waiter: &Waiter<'_>, arguments: &FreshnessArgs) -> Result<Vec<CopyFreshness>, CliError> {
+    let mirror = connectors_of(waiter.rest, &arguments.connector).await?;
     let connector = mirror.map_or_else(|| arguments.connector.clone(), |mirror| mirror.source());
 
-    let select = |data: &Value| {
-        let mut copies: Vec<CopyFreshness> = decode(data)?;
-        copies.retain(|copy| arguments.selects(&copy.table));
-        Ok(copies)
-    };
-    wait(rest, [&connector, "freshness"], arguments, select, |copies| shortfall(copies, arguments).is_none()).await
+    let select = |data: &Value| arguments.selected(data);
+    waiter.wait([&connector, "freshness"], &[], select, |copies| shortfall(copies, arguments).is_none()).await
 }
 
-/// Waits until the catalog serves what a sink has committed, because a query may follow at once. The tables are complete
-/// even if this request fails.
-async fn wait_for_catalog(rest: &Rest, sink: &str) -> Result<(), CliError> {
-    let path = ["v1", "connectors", sink, "freshness"];
-    let _ = rest.call(Method::GET, &path, &[("served", sink)], None).await;
-    Ok(())
-}
-
-/// Reads a connector's resource until what `select` takes from it `is_enough`, or the wait is over.
-async fn wait<T>(
-    rest: &Rest,
-    [connector, resource]: [&str; 2],
+/// Why the catalog does not serve the complete tables of a sink, once it does or the wait is over.
+async fn catalog_shortfall(
+    waiter: &Waiter<'_>,
+    sink: &str,
     arguments: &FreshnessArgs,
-    select: impl Fn(&Value) -> Result<T, CliError>,
-    is_enough: impl Fn(&T) -> bool,
-) -> Result<T, CliError> {
-    let limit = Duration::from_millis(arguments.wait.unwrap_or(0));
-    let started = Instant::now();
+) -> Result<Option<String>, CliError> {
+    let is_late = |copy: &CopyFreshness| copy.standing.complete_until_ms < arguments.until;
+    let is_served = |copies: &Vec<CopyFreshness>| !copies.is_empty() && !copies.iter().any(is_late);
 
-    loop {
-        let is_last = started.elapsed() >= limit;
-        match rest.get(&["v1", "connectors", connector, resource]).await {
-            Ok(data) => {
-                let selected = select(&data)?;
-                if is_last || is_enough(&selected) {
-                    return Ok(selected);
+    let select = |data: &Value| arguments.selected(data);
+    let copies = waiter.wait([sink, "freshness"], &[("served", sink)], select, is_served).await?;
+    if is_served(&copies) {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "the tables of {sink} are complete, but the catalog serves an earlier moment of them; wait longer, or run `{}`",
+        Action::levada("why", &[], &[])
+    )))
+}
+
+/// Repeats requests until the end of `--wait`.
+struct Waiter<'a> {
+    rest: &'a Rest,
+    started: Instant,
+    limit: Duration,
+}
+
+impl Waiter<'_> {
+    /// Reads a connector's resource until what `select` takes from it `is_enough`, or the wait is over.
+    async fn wait<T>(
+        &self,
+        [connector, resource]: [&str; 2],
+        query: &[(&str, &str)],
+        select: impl Fn(&Value) -> Result<T, CliError>,
+        is_enough: impl Fn(&T) -> bool,
+    ) -> Result<T, CliError> {
+        loop {
+            let is_last = self.started.elapsed() >= self.limit;
+            match self.rest.call(Method::GET, &["v1", "connectors", connector, resource], query, None).await {
+                Ok(data) => {
+                    let selected = select(&data)?;
+                    if is_last || is_enough(&selected) {
+                        return Ok(selected);
+                    }
                 }
+                Err(failure) if is_last || failure.is_not_found() || failure.is_bad_request() => {
+                    return Err(failure.into());
+                }
+                // A restart or a rebalance should not fail a job that is prepared to wait.
+                Err(_) => {}
             }
-            Err(failure) if is_last || failure.is_not_found() || failure.is_bad_request() => return Err(failure.into()),
-            // A restart or a rebalance should not fail a job that is prepared to wait.
-            Err(_) => {}
+            time::sleep(POLL).await;
         }
-        time::sleep(POLL).await;
     }
 }
 
@@ -177,16 +205,19 @@ fn shortfall(copies: &[CopyFreshness], arguments: &FreshnessArgs) -> Option<Stri
     ))
 }
 
-fn print_moment(rest: &Rest, arguments: &FreshnessArgs) -> Result<(), CliError> {
+fn print_moment(waiter: &Waiter<'_>, arguments: &FreshnessArgs) -> Result<(), CliError> {
     let select = |data: &Value| {
         let mut moment: SinkMoment = decode(data)?;
         moment.tables.retain(|table| arguments.selects(&table.table));
         Ok(moment)
     };
     let is_enough = |moment: &SinkMoment| moment_shortfall(moment, arguments).is_none();
-    let moment = block_on(wait(rest, [&arguments.connector, "moment"], arguments, select, is_enough))?;
+    let resource = [arguments.connector.as_str(), "moment"];
+    let mut moment = block_on(waiter.wait(resource, &[], select, is_enough))?;
+
+    // A query may follow at once.
     if moment.timestamp.is_some() && is_enough(&moment) {
-        block_on(wait_for_catalog(rest, &moment.sink))?;
+        moment = block_on(waiter.wait(resource, &[("served", "true")], select, is_enough))?;
     }
 
     let time = SinkMoment::literal(moment.database_time_ms);

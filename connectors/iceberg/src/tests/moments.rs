@@ -15,7 +15,7 @@ use levada_connector_api::{
 };
 use levada_iceberg::{Change, TableMetadata, catalog::CatalogError, new_snapshot_id};
 use levada_table_sync::{
-    Review,
+    Review, TABLE_KEY,
     consistency::{
         Boundary, Chain, CheckMoments, Consumption, Cutter, FindCut, LeftOut, Moment, NoMoment, Reason, ReportMoment,
         TopicProgress,
@@ -24,6 +24,7 @@ use levada_table_sync::{
     warehouse::{Origin, Selection, ServedTime},
 };
 use parking_lot::Mutex;
+use serde_json::json;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -117,6 +118,11 @@ impl Pipeline {
     fn new(extra: &[(&'static str, &'static str)]) -> Self {
         let warehouse = Warehouse::new();
         let keys = [&KEYS[..], extra].concat();
+        let scanned = TOPICS.map(|topic| {
+            let record = [json!({ "server": "s", TABLE_KEY: topic }), json!({ "levada_topic": topic })];
+            record.map(|part| part.as_object().unwrap().clone()).into()
+        });
+
         let mut pipeline = Self {
             run: warehouse.task(&keys),
             warehouse,
@@ -124,7 +130,7 @@ impl Pipeline {
             keys,
             group: GroupOffsets::new(),
             topics: TOPICS.map(|topic| (topic, Vec::new())).into(),
-            cutter: Cutter::new(String::new(), &[], 0, None).of_change_log(String::new()),
+            cutter: Cutter::new("s".to_owned(), &scanned, 0, None).of_change_log(String::new()),
             rows: BTreeMap::new(),
             states: Vec::new(),
         };

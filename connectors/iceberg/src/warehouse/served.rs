@@ -94,7 +94,8 @@ impl<'a> History<'a> {
 
         // The times alone select the earlier files, so they count only if they have selected the right one here.
         let is_trusted = file.is_some() && file == times.last().map(|last| self.version_at(last.snapshot_ms));
-        metadata.metadata_log = if is_trusted { self.metadata_log(&moments) } else { Vec::new() };
+        metadata.metadata_log =
+            if is_trusted { self.metadata_log(&moments, moments.len() == times.len()) } else { Vec::new() };
 
         let own_ms = metadata.metadata_log.pop().map(|own| own.timestamp_ms);
         let logged_ms = metadata.snapshot_log.last().map(|entry| entry.timestamp_ms);
@@ -115,17 +116,62 @@ impl<'a> History<'a> {
         log
     }
 
-    /// The same for its metadata files. The last entry is the served one.
-    fn metadata_log(&self, moments: &[(ServedTime, Option<i64>)]) -> Vec<MetadataLogEntry> {
-        let Some(((oldest, _), later)) = moments.split_first() else { return Vec::new() };
-        let entry = |(time, _): &(ServedTime, Option<i64>)| MetadataLogEntry {
-            metadata_file: self.versions[self.version_at(time.snapshot_ms)].metadata_file.clone(),
-            timestamp_ms: time.effective_ms,
+    /// An entry for each moment that has another metadata file. The last is the served one. `has_all` says that none of the
+    /// moments has expired.
+    ///
+    /// It has no earlier file, so that a transaction which has outlived its moment fails, and does not get another commit.
+    fn metadata_log(&self, moments: &[(ServedTime, Option<i64>)], has_all: bool) -> Vec<MetadataLogEntry> {
+        // The table's log is bounded too. A table that had no row yet has its first file.
+        let has_lost_file = |(time, snapshot): &(ServedTime, Option<i64>)| {
+            snapshot.is_some() && self.versions[0].timestamp_ms > time.snapshot_ms
         };
+        let first = moments.iter().rposition(has_lost_file).map_or(0, |last| (last + 1).min(moments.len() - 1));
 
-        let mut log = self.versions[..=self.version_at(oldest.snapshot_ms)].to_vec();
-        log.extend(later.iter().map(entry));
+        let mut log = Vec::new();
+        for (index, (time, _)) in moments.iter().enumerate().skip(first) {
+            let version = &self.versions[self.version_at(time.snapshot_ms)];
+
+            // The oldest moment's file may have been served for much longer.
+            let timestamp_ms = if has_all && index == 0 { version.timestamp_ms } else { time.effective_ms };
+            log.push(MetadataLogEntry { metadata_file: version.metadata_file.clone(), timestamp_ms });
+        }
         log.dedup_by(|later, earlier| later.metadata_file == earlier.metadata_file);
         log
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// The files and times that lead DuckDB back from the last of three moments. The table has had a commit at 10, 20, 30 and 40,
+    /// and its log has the files from `oldest_file` on.
+    fn earlier_files(oldest_file: i64) -> Vec<(String, i64)> {
+        let commits = [10, 20, 30, 40];
+        let snapshot = |ms: i64| json!({"snapshot-id": ms, "parent-snapshot-id": ms - 10, "sequence-number": ms, "timestamp-ms": ms});
+        let files =
+            (oldest_file..40).step_by(10).map(|ms| json!({"metadata-file": format!("v{ms}"), "timestamp-ms": ms}));
+        let head: TableMetadata = serde_json::from_value(json!({
+            "format-version": 2, "table-uuid": "u", "location": "/t", "last-sequence-number": 40, "last-updated-ms": 40,
+            "last-column-id": 0, "schemas": [], "current-schema-id": 0, "partition-specs": [], "default-spec-id": 0,
+            "current-snapshot-id": 40, "snapshots": commits.map(snapshot),
+            "snapshot-log": commits.map(|ms| json!({"snapshot-id": ms, "timestamp-ms": ms})),
+            "metadata-log": files.collect::<Vec<_>>(),
+        }))
+        .unwrap();
+
+        let times = [21, 31, 41].map(|snapshot_ms| ServedTime { snapshot_ms, effective_ms: snapshot_ms + 4 });
+        let history = History::new(&head, Some("v40"));
+        let shown = history.show(head.clone(), Some(40), Some(history.version_at(41)), &times);
+
+        assert_eq!(shown.last_updated_ms, 45);
+        shown.metadata_log.into_iter().map(|entry| (entry.metadata_file, entry.timestamp_ms)).collect()
+    }
+
+    #[test]
+    fn the_metadata_log_has_only_the_files_of_moments() {
+        assert_eq!(earlier_files(10), [("v20".to_owned(), 20), ("v30".to_owned(), 35)]);
+        assert_eq!(earlier_files(30), [("v30".to_owned(), 35)]);
     }
 }

@@ -206,18 +206,18 @@ impl TableNotes for TaskReports {
         let configs = self.configs.read();
         let describe = |name: &str| {
             let config = configs.config(name).filter(|config| Writer::is_source(config))?;
-            Some(Feeder {
-                name: name.to_owned(),
+            let feeder = Feeder {
                 namespace: topic_namespace(config),
                 cuts: cut_topic_of_source(config).filter(|_| Preset::Changes.is_selected(config)),
                 is_stopped: configs.connector(name)?.target == TargetState::Stopped,
-            })
+            };
+            Some((name.to_owned(), feeder))
         };
-        let mut sources: Vec<_> = configs.names().filter_map(describe).collect();
+        let mut sources: BTreeMap<_, _> = configs.names().filter_map(describe).collect();
         drop(configs);
 
-        sources.retain(|source| self.shares_cluster(&source.name, task));
-        CutCoverage::of(&sources, |name| self.statuses.read(|all| all.topics(name)))
+        sources.retain(|name, _| self.shares_cluster(name, task));
+        CutCoverage::of(&Vec::from_iter(sources.into_values()))
     }
 
     fn former_columns(&self, task: &TaskId) -> BTreeMap<String, Vec<String>> {

@@ -361,7 +361,7 @@ impl SinkTaskContext for Context {
                 if let Ok(moment) = &moment {
                     notes.moment_reported(task, moment.snapshot_time_ms);
                 }
-                self.shared.set_moment(moment);
+                self.cut_finder.lock().report(&self.shared, moment);
                 Ok(())
             }),
             _ => Ok(None),

@@ -1,11 +1,15 @@
 //! Finds the cuts at which a sink of current tables ends its rounds (invariant 19). The sink needs no key for that.
 
-use crate::{cut_coverage::CutCoverage, cut_reader::CutReader, task::SharedTaskState};
+use crate::{
+    cut_coverage::CutCoverage,
+    cut_reader::{CutReader, is_denied},
+    task::SharedTaskState,
+};
 use levada_backoff::Backoff;
 use levada_bus::{Bus, ConsumerOptions};
 use levada_env::time::{self, Duration, Instant};
 use levada_table_sync::consistency::{
-    ConsumedCut, Consumption, FindCut, LeftOut, NoMoment, Share, Step, TopicProgress,
+    ConsumedCut, Consumption, FindCut, LeftOut, Moment, NoMoment, Share, Step, TopicProgress,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -64,11 +68,32 @@ pub(super) struct CutFinder {
     is_reassigned: bool,
     /// The failed searches in a row, and the earliest time of the next.
     failures: Option<(u32, Instant)>,
+    /// Whether ACLs have denied a search since the last one that has succeeded.
+    is_denied: bool,
+    /// The task's last report.
+    reported: Option<Result<Moment, NoMoment>>,
 }
 
 impl CutFinder {
     pub(super) fn assigned(&mut self) {
         self.is_reassigned = true;
+    }
+
+    pub(super) fn report(&mut self, shared: &SharedTaskState, moment: Result<Moment, NoMoment>) {
+        self.reported = Some(moment);
+        self.publish(shared);
+    }
+
+    /// While the cuts are denied, no later moment would replace the task's last one, so readers must not be kept at it.
+    fn publish(&self, shared: &SharedTaskState) {
+        let reported = self.reported.clone().unwrap_or(Err(NoMoment::Waiting));
+        shared.set_moment(if self.is_denied { Err(NoMoment::NoAccess) } else { reported });
+    }
+
+    fn set_denied(&mut self, shared: &SharedTaskState, is_denied: bool) {
+        if std::mem::replace(&mut self.is_denied, is_denied) != is_denied {
+            self.publish(shared);
+        }
     }
 
     /// A cut that cannot be read must not hold up the commits, so an error is only logged.
@@ -89,9 +114,13 @@ impl CutFinder {
         let error = match shared.block_on(async { time::timeout(TIMEOUT, search).await }) {
             Ok(Ok(cut)) => {
                 self.failures = None;
+                self.set_denied(shared, false);
                 return cut;
             }
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(error)) => {
+                self.set_denied(shared, self.is_denied || is_denied(&error));
+                error.to_string()
+            }
             Err(_) => "the brokers have not responded in time".to_owned(),
         };
 
@@ -195,7 +224,7 @@ mod tests {
             cuts: cuts.map(str::to_owned),
             ..Feeder::default()
         });
-        let chosen = |topics: &[&str]| choose(CutCoverage::of(&sources, |_| Vec::new()), topics.iter().copied());
+        let chosen = |topics: &[&str]| choose(CutCoverage::of(&sources), topics.iter().copied());
 
         let source = chosen(&["shop.t", "shop.eu.t", "logs.t"]).unwrap();
         assert_eq!(["shop.t", "shop.eu.t", "crm_t"].map(|topic| source.writes(topic)), [true, false, false]);

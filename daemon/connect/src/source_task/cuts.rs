@@ -1,18 +1,21 @@
-//! Writes a source's cuts, each in the transaction of the last records that it covers (ADR 24).
+//! Takes a source's cuts (ADR 24).
 //!
-//! A mirror's sink waits for the cuts, so its source writes each one or fails. The sinks of a change log need none. Its source
-//! writes one only every few seconds, and its records flow without them while it cannot.
+//! A mirror's sink waits for the cuts. So its source writes each one in the transaction of the last records that it covers, or
+//! fails. A change log writes its cuts [after their transactions](super::log_cuts).
 
 use super::{
-    SourceTaskOptions, SourceTaskSpec, TransactionBoundary, topic_ends::last_record, topics, upcoming::Upcoming,
+    SourceTaskOptions, SourceTaskSpec,
+    log_cuts::{LogPace, LogWriter, Obstacle, record},
+    topic_ends::last_record,
+    topics,
+    upcoming::Upcoming,
 };
 use crate::task::{BUS_RETRY, SharedTaskState, TaskFailure};
-use levada_backoff::Backoff;
-use levada_bus::{BusError, BusProducer, ProducerOptions, ProducerRecord};
+use levada_bus::BusProducer;
 use levada_connector_api::{Preset, TopicPartition};
 use levada_env::{Instant, time::timeout};
 use levada_table_sync::consistency::{
-    Cutter,
+    Cut, Cutter,
     config::{cut_topic, topic_namespace},
 };
 use std::{
@@ -25,53 +28,34 @@ use std::{
 const MAX_BOUNDARY_WAIT: Duration = Duration::from_secs(1);
 /// A periodic full cut is postponed if its end offsets take longer.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause between two cuts of a change log is this many commit intervals, within limits. Each cut costs three syncs.
-const LOG_PAUSE_FACTOR: u32 = 4;
-const MIN_LOG_PAUSE: Duration = Duration::from_secs(2);
-const MAX_LOG_PAUSE: Duration = Duration::from_secs(4);
-/// How long the records of a change log wait for what its first cut needs, and the pauses after failures.
+/// How long the records of a change log wait for a step of its cut.
 const LOG_TIMEOUT: Duration = Duration::from_secs(10);
-const LOG_RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// The name of the call in the task's health.
 const LOOKUP: &str = "lookup of end offsets";
 
 pub(super) struct Cuts {
     pub cutter: Cutter,
     topic: Arc<str>,
-    /// Whether the current producer has loaded that topic.
+    /// Whether the current producer of a mirror has loaded that topic.
     pub has_topic: bool,
     started: Instant,
     /// `None` for a mirror.
     log: Option<LogPace>,
+    /// `None` for a mirror, before a change log's first cut, and after a failure.
+    writer: Option<LogWriter>,
 }
 
-/// When a change log writes its next cut. The times count from the task's start.
-#[derive(Default)]
-struct LogPace {
-    paused_until: Duration,
-    /// The failed attempts in a row.
-    failures: u32,
-    /// Whether the group has a worker whose sinks might take the cuts for a table's records.
-    has_older_workers: bool,
+/// A change log's cut, while the transaction of its last records is open.
+pub(super) struct PendingCut {
+    cut: Cut,
+    taken_at: Duration,
 }
 
-impl LogPace {
-    fn is_suspended(&self) -> bool {
-        self.failures > 0 || self.has_older_workers
+impl PendingCut {
+    /// Whether it has end offsets that were looked up. If the task has been replaced, they may include its successor's records.
+    pub(super) fn needs_fence(&self) -> bool {
+        self.cut.is_full
     }
-}
-
-/// Why a change log cannot write a cut now.
-#[derive(Debug, thiserror::Error)]
-enum Obstacle {
-    #[error(transparent)]
-    Bus(#[from] BusError),
-    #[error("the topic does not exist, and is not created automatically")]
-    NoTopic,
-    #[error("the topic is compacted")]
-    Compacted,
-    #[error("the brokers have not responded in time")]
-    Timeout,
 }
 
 impl Cuts {
@@ -102,9 +86,10 @@ impl Cuts {
             cutter = cutter.of_change_log(topic_namespace(&spec.config).unwrap_or_default());
         }
 
-        let has_older_workers = shared.runtime.notes.has_older_workers();
-        let log = is_log.then(|| LogPace { has_older_workers, ..LogPace::default() });
-        Ok(Some(Self { cutter, topic, has_topic: false, started: Instant::now(), log }))
+        let log = is_log.then(LogPace::default);
+        let mut cuts = Self { cutter, topic, has_topic: false, started: Instant::now(), log, writer: None };
+        cuts.review(shared);
+        Ok(Some(cuts))
     }
 
     pub(super) fn acknowledged(&mut self, options: &SourceTaskOptions, end_offsets: Vec<(Arc<str>, Option<i64>)>) {
@@ -135,7 +120,7 @@ impl Cuts {
 
     /// Whether the next commit may have a cut.
     pub(super) fn may_cut(&self) -> bool {
-        self.log.as_ref().is_none_or(|log| !log.has_older_workers && self.started.elapsed() >= log.paused_until)
+        self.log.as_ref().is_none_or(|log| log.may_cut(self.started.elapsed()))
     }
 
     /// Whether a change log has committed records whose cut only waits for the end of its pause.
@@ -145,8 +130,8 @@ impl Cuts {
 
     /// Ends that pause, because someone waits, or the task is about to stop or to pause.
     pub(super) fn hurry(&mut self) {
-        if let Some(log) = self.log.as_mut().filter(|log| !log.is_suspended()) {
-            log.paused_until = Duration::ZERO;
+        if let Some(log) = &mut self.log {
+            log.hurry();
         }
     }
 
@@ -160,42 +145,37 @@ impl Cuts {
         (has_offsets && may_end) || self.cutter.is_due(self.started.elapsed())
     }
 
-    /// Appends the cut that is due. All records must be acknowledged. A cut that cannot be written now stays due.
-    pub(super) fn append(
+    /// Takes the cut that is due. All records must be acknowledged. A cut that cannot be written now stays due.
+    ///
+    /// A mirror's is appended to the open transaction. A change log's is returned, for [`Self::write`] after the commit.
+    pub(super) fn take(
         &mut self,
         shared: &SharedTaskState,
         spec: &SourceTaskSpec,
         producer: &mut dyn BusProducer,
-    ) -> Result<(), TaskFailure> {
+    ) -> Result<Option<PendingCut>, TaskFailure> {
         self.review(shared);
         let now = self.started.elapsed();
-        if self.log.is_some() && !self.cutter.is_due(now) {
-            return Ok(());
-        }
 
-        let mut log_ends = None;
-        if self.log.is_some() && (!self.has_topic || self.cutter.needs_ends()) {
-            match shared.wait_or_stop(self.prepare_log(shared, spec, producer)) {
-                Some(Ok(ends)) => log_ends = ends,
-                Some(Err(obstacle)) => {
-                    self.postpone(shared, &obstacle);
-                    return Ok(());
-                }
-                None => return Ok(()),
-            }
+        if self.log.is_some() {
+            return Ok(self.take_of_log(shared, &spec.options, now));
         }
+        self.append_of_mirror(shared, spec, producer, now).map(|()| None)
+    }
 
+    fn append_of_mirror(
+        &mut self,
+        shared: &SharedTaskState,
+        spec: &SourceTaskSpec,
+        producer: &mut dyn BusProducer,
+        now: Duration,
+    ) -> Result<(), TaskFailure> {
         self.has_topic = self.has_topic || topics::ensure(shared, spec, producer, &self.topic, Upcoming::default())?;
         if !self.has_topic || !self.cutter.is_due(now) {
             return Ok(());
         }
-        let needs_ends = self.cutter.needs_ends() && log_ends.is_none();
-        let ends = match needs_ends.then(|| shared.wait_or_stop(self.end_offsets(shared))) {
-            None if log_ends.is_some() => log_ends,
-            // One unavailable topic must not hold up the others.
-            None if self.cutter.wants_ends(now) => {
-                shared.block_on(async { timeout(LOOKUP_TIMEOUT, self.end_offsets(shared)).await.ok()?.ok() })
-            }
+
+        let ends = match self.cutter.needs_ends().then(|| shared.wait_or_stop(self.end_offsets(shared))) {
             None => None,
             Some(None) => return Ok(()),
             Some(Some(Ok(ends))) => {
@@ -209,62 +189,93 @@ impl Cuts {
             }
             Some(Some(Err(error))) => return Err(TaskFailure::bus("could not read the topics' end offsets", &error)),
         };
-        let topics = self.cutter.new_topics();
-        if ends.is_none() && !topics.is_empty() {
-            // After a failure, the next full cut has their ids.
-            let lookup = async { timeout(LOOKUP_TIMEOUT, shared.runtime.bus.topic_ids(&topics)).await.ok()?.ok() };
-            self.cutter.identify(shared.block_on(lookup).unwrap_or_default());
-        }
-        for value in self.cutter.cut(ends, now).into_values() {
-            let record = ProducerRecord {
-                topic: &self.topic,
-                partition: Some(0),
-                key: None,
-                value: Some(&value),
-                timestamp: None,
-                headers: &[],
-            };
-            producer.append(record).map_err(|error| TaskFailure::bus("could not write a cut", &error))?;
-        }
 
-        if let Some(log) = &mut self.log {
-            let pause = match spec.options.boundary {
-                TransactionBoundary::Paced(interval) => interval.saturating_mul(LOG_PAUSE_FACTOR),
-                _ => Duration::ZERO,
-            };
-            *log = LogPace { paused_until: now + pause.clamp(MIN_LOG_PAUSE, MAX_LOG_PAUSE), ..LogPace::default() };
+        for value in self.cut(shared, ends, now).into_values() {
+            let appended = producer.append(record(&self.topic, &value));
+            appended.map_err(|error| TaskFailure::bus("could not write a cut", &error))?;
         }
         Ok(())
+    }
+
+    fn take_of_log(
+        &mut self,
+        shared: &SharedTaskState,
+        options: &SourceTaskOptions,
+        now: Duration,
+    ) -> Option<PendingCut> {
+        if !self.cutter.is_due(now) {
+            return None;
+        }
+
+        let mut ends = None;
+        if self.writer.is_none() || self.cutter.needs_ends() {
+            let prepared =
+                shared.wait_or_stop(async { timeout(LOG_TIMEOUT, self.prepare_log(shared, options)).await })?;
+            ends = prepared.unwrap_or(Err(Obstacle::Timeout)).inspect_err(|it| self.postpone(shared, it)).ok()?;
+        }
+        Some(PendingCut { cut: self.cut(shared, ends, now), taken_at: now })
     }
 
     /// Does what may fail before a change log's cut. Returns the end offsets if that cut needs them.
     async fn prepare_log(
         &mut self,
         shared: &SharedTaskState,
-        spec: &SourceTaskSpec,
-        producer: &mut dyn BusProducer,
+        options: &SourceTaskOptions,
     ) -> Result<Option<Vec<(String, i64)>>, Obstacle> {
-        let prepare = async {
-            if !self.has_topic {
-                try_topic(shared, &spec.options, producer, &self.topic).await?;
-                self.has_topic = true;
+        if self.writer.is_none() {
+            self.writer = Some(LogWriter::open(shared, options, &self.topic).await?);
+        }
+        if self.cutter.needs_ends() { Ok(Some(self.end_offsets(shared).await?)) } else { Ok(None) }
+    }
+
+    /// Writes a change log's cut, once the records that it covers are committed.
+    pub(super) fn write(&mut self, shared: &SharedTaskState, options: &SourceTaskOptions, pending: PendingCut) {
+        let Some((writer, log)) = self.writer.as_mut().zip(self.log.as_mut()) else { return };
+
+        let values = pending.cut.into_values();
+        let limit = if shared.stopping() { LOOKUP_TIMEOUT } else { LOG_TIMEOUT };
+        let written = shared.block_on(async { timeout(limit, writer.write(shared, &values)).await });
+
+        let obstacle = match written {
+            Ok(Ok(written)) => {
+                log.succeeded(shared, options.boundary, pending.taken_at);
+                if let Some(end_offset) = written.end_offset {
+                    self.cutter.cuts_acknowledged(end_offset);
+                }
+                if written.is_interrupted {
+                    self.cutter.cuts_interrupted(pending.taken_at);
+                }
+                return;
             }
-            if self.cutter.needs_ends() { Ok(Some(self.end_offsets(shared).await?)) } else { Ok(None) }
+            Ok(Err(error)) => Obstacle::Bus(error),
+            Err(_) => Obstacle::Timeout,
         };
-        timeout(LOG_TIMEOUT, prepare).await.unwrap_or(Err(Obstacle::Timeout))
+
+        self.writer = None;
+        self.cutter.cut_lost();
+        self.postpone(shared, &obstacle);
     }
 
     fn postpone(&mut self, shared: &SharedTaskState, obstacle: &Obstacle) {
-        let Some(log) = &mut self.log else { return };
-        if log.failures == 0 {
-            tracing::info!(
-                connector = %shared.id.connector, topic = %self.topic, %obstacle,
-                "the source cannot write its cuts, so its sinks get no new moment; it will retry"
-            );
+        if let Some(log) = &mut self.log {
+            log.failed(shared, &self.topic, obstacle, self.started.elapsed());
+        }
+    }
+
+    /// The next cut. `ends` are the end offsets if it needs them.
+    fn cut(&mut self, shared: &SharedTaskState, mut ends: Option<Vec<(String, i64)>>, now: Duration) -> Cut {
+        // One unavailable topic must not hold up the others.
+        if ends.is_none() && self.cutter.wants_ends(now) {
+            ends = shared.block_on(async { timeout(LOOKUP_TIMEOUT, self.end_offsets(shared)).await.ok()?.ok() });
         }
 
-        log.paused_until = self.started.elapsed() + LOG_RETRY.delay(log.failures);
-        log.failures = log.failures.saturating_add(1);
+        let topics = self.cutter.new_topics();
+        if ends.is_none() && !topics.is_empty() {
+            // After a failure, the next full cut has their ids.
+            let lookup = async { timeout(LOOKUP_TIMEOUT, shared.runtime.bus.topic_ids(&topics)).await.ok()?.ok() };
+            self.cutter.identify(shared.block_on(lookup).unwrap_or_default());
+        }
+        self.cutter.cut(ends, now)
     }
 
     /// Also gives the cutter the topics' ids.
@@ -278,51 +289,4 @@ impl Cuts {
         self.cutter.identify(ids);
         Ok(topics.into_iter().zip(ends).collect())
     }
-}
-
-/// Loads or creates the topic of a change log's cuts, and checks that it can be written.
-async fn try_topic(
-    shared: &SharedTaskState,
-    options: &SourceTaskOptions,
-    producer: &mut dyn BusProducer,
-    topic: &Arc<str>,
-) -> Result<(), Obstacle> {
-    let bus = &shared.runtime.bus;
-
-    let mut found = producer.load_topic(topic, options.topic_creation.is_none()).await?;
-    if let Some(creation) = options.topic_creation.as_ref().filter(|_| found.is_none()) {
-        bus.create_topic(creation.topic(topic)).await?;
-        found = producer.load_topic(topic, false).await?;
-    }
-    found.ok_or(Obstacle::NoTopic)?;
-
-    if topics::is_compacted(&**bus, topic).await {
-        return Err(Obstacle::Compacted);
-    }
-
-    Ok(probe(shared, &options.producer, topic).await?)
-}
-
-/// Writes a record without a value, which readers skip. It has the task's credentials, but a producer of its own, because a
-/// rejection would abort the transaction of the task's records.
-async fn probe(shared: &SharedTaskState, options: &ProducerOptions, topic: &Arc<str>) -> Result<(), BusError> {
-    let options = ProducerOptions { transactional_id: None, ..options.clone() };
-    let mut producer = shared.runtime.bus.producer(options, shared.owner.clone()).await?;
-    producer.load_topic(topic, false).await?;
-
-    let key = Some(b"probe".as_slice());
-    producer.append(ProducerRecord { topic, partition: Some(0), key, value: None, timestamp: None, headers: &[] })?;
-    producer.flush()?;
-
-    while !shared.owner.is_revoked() {
-        let mut report = producer.acks();
-        if let Some(failure) = report.failures.pop() {
-            return Err(failure.error);
-        }
-        if report.acknowledged > 0 {
-            return Ok(());
-        }
-        producer.progress().await;
-    }
-    Err(BusError::Closed)
 }

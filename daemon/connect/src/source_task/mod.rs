@@ -10,6 +10,7 @@ mod claims;
 mod commit;
 mod context;
 mod cuts;
+mod log_cuts;
 mod options;
 mod outcomes;
 mod producer;

@@ -118,6 +118,11 @@ impl TopicClaims {
         self.statuses.notes.topic_claims.select(|claim| claim.source == source && claim.state != ClaimState::Writing)
     }
 
+    /// Whether a source has a table for a topic, or has had one.
+    pub fn is_claimed_by(&self, source: &str, topic: &str) -> bool {
+        self.get(source, topic).is_some()
+    }
+
     pub(crate) fn get(&self, source: &str, topic: &str) -> Option<TopicClaim> {
         self.statuses.notes.topic_claims.get(&key(&TopicClaim::new(source, topic, 0)))
     }

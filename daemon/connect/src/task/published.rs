@@ -17,7 +17,7 @@ pub struct KnownState {
     pub state: TaskState,
     /// Whether the task may have further faults.
     pub is_partial: bool,
-    /// The newest moment of a sink of current tables; `None` for any other task.
+    /// The newest moment of a sink of current tables. A source has an error here once it has failed to write its cuts.
     pub moment: Option<Result<Moment, NoMoment>>,
 }
 

@@ -71,8 +71,7 @@ pub(super) fn origins(monitor: &Monitor, sink: &Profile) -> (Vec<Origin>, Vec<Op
     for source in monitor.profiles.known_sources(&sink.name) {
         if monitor.profiles.reports_freshness(&source) {
             let written = BTreeSet::from_iter(view.topics(&source));
-            let namespace = monitor.profiles.cdc_prefix(&source).map(|prefix| prefix + ".");
-            others.retain(|it| !written.contains(it) && namespace.as_ref().is_none_or(|own| !it.starts_with(own)));
+            others.retain(|topic| !written.contains(topic) && !view.topic_claims.is_claimed_by(&source, topic));
         }
     }
 

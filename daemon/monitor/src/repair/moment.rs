@@ -27,15 +27,17 @@ pub(super) async fn source_of(host: &RepairHost, sink: &str, wanted: Option<&str
 
     let mut with_cuts = Vec::new();
     for source in &sources {
-        let Some(topic) = cut_topic(host, source).await else { continue };
+        let Some(topic) = cut_topic(host, source).await? else { continue };
         if is_shared(host, source, &topic) {
             return Err(MomentError::SeveralSources);
         }
         with_cuts.push(source);
     }
 
+    let lacks_access = |name: &str| host.monitor.reported_moment(name) == Some(Err(NoMoment::NoAccess));
     match (with_cuts.as_slice(), sources.first()) {
         ([_], _) if host.view().workload().has_older_workers() => Err(MomentError::OlderWorkers),
+        ([source], _) if lacks_access(source) || lacks_access(sink) => Err(MomentError::NoAccess),
         ([source], _) => Ok((*source).clone()),
         ([], Some(source)) => Err(MomentError::NoKey(source.clone())),
         ([], None) => Err(MomentError::NoSource),
@@ -53,19 +55,23 @@ fn is_shared(host: &RepairHost, source: &str, topic: &str) -> bool {
     view.names().iter().filter(|name| *name != source).any(writes_it)
 }
 
-async fn cut_topic(host: &RepairHost, source: &str) -> Option<String> {
+/// The topic of a source's cuts, if it writes any. Fails while its plugin or a config provider does not respond.
+async fn cut_topic(host: &RepairHost, source: &str) -> Result<Option<String>, MomentError> {
     const PREFIX: &str = "prefix";
 
+    let profile = host.profile(source).await.filter(|profile| profile.is_declared).ok_or(MomentError::Waiting)?;
+    let Some(prefix) = profile.declaration.cdc_prefix.clone() else { return Ok(None) };
+
     // The declared prefix may have a placeholder, as may the keys.
-    let mut config = host.view().effective_config(source)?;
-    config.insert(PREFIX.to_owned(), host.profile(source).await?.declaration.cdc_prefix.clone()?);
+    let mut config = host.view().effective_config(source).ok_or(MomentError::Waiting)?;
+    config.insert(PREFIX.to_owned(), prefix);
 
     let keys = [PREFIX, Preset::KEY, SOURCE_KEY];
-    let config = resolved(config, &keys, &host.monitor.herder.options.providers).await?;
+    let config = resolved(config, &keys, &host.monitor.herder.options.providers).await.ok_or(MomentError::Waiting)?;
     if !consistency::writes_cuts(&config) && !consistency::is_source_default(&config) {
-        return None;
+        return Ok(None);
     }
-    Some(consistency::cut_topic(config.get(PREFIX)?.trim()))
+    Ok(config.get(PREFIX).map(|prefix| consistency::cut_topic(prefix.trim())))
 }
 
 /// The newest moment of a sink's tables of `source`.
@@ -89,7 +95,7 @@ pub(super) async fn judge(
         return Err(none(MomentError::Halted));
     }
 
-    let topic = cut_topic(host, source).await.ok_or_else(waiting)?;
+    let topic = cut_topic(host, source).await.map_err(none)?.ok_or_else(waiting)?;
     let (consumer, own_bus) = sink_consumer(&host.monitor, sink).await.ok_or_else(waiting)?;
     let bus = own_bus.as_deref().unwrap_or(&*host.monitor.herder.bus);
 

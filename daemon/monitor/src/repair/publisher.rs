@@ -3,7 +3,11 @@
 //! A transaction in DuckDB reads each table as of its own start. So a moment must not become effective before every node
 //! serves it. It is first *announced*, which makes requests wait, and its time is chosen only once that is stored.
 
-use super::{host::RepairHost, moment};
+use super::{
+    host::RepairHost,
+    moment,
+    served_times::{Served, ServedTimes},
+};
 use crate::{
     catalog,
     monitor::{WorkerObservation, job::Job},
@@ -28,9 +32,8 @@ const TICK: Duration = Duration::from_secs(1);
 const LEAD_MS: i64 = 300;
 /// The pause between two judgements of one moment, while it has tables that are out of step.
 const REJUDGE: Duration = Duration::from_secs(5);
-/// How long a request waits for a sink's next moment, and its pause between two checks.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
-const SETTLE_POLL: Duration = Duration::from_millis(100);
+/// The longest wait of a request until a moment is effective. It is later only after a clock has stepped back.
+const MAX_EFFECT_WAIT_MS: i64 = 5000;
 
 type SharedPair = Arc<Mutex<Pair>>;
 
@@ -47,13 +50,44 @@ struct Pair {
     judged: Option<Judged>,
     /// What the list of tables was last derived from.
     listed: Option<ListInputs>,
+    times: ServedTimes,
+    /// When the sink was last found to have no moments.
+    ruled_out_ms: i64,
+}
+
+impl Pair {
+    /// Whether a moment lacks commits that readers have been given while the sink had no moments.
+    fn is_overtaken(&self, moment: &Moment) -> bool {
+        moment.is_superseded && moment.snapshot_time_ms < self.ruled_out_ms
+    }
+}
+
+/// Whether a sink has moments that follow a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Prospect {
+    Moments,
+    RuledOut,
+    /// A plugin or a config provider has not responded. What is stored stays.
+    Unknown,
+}
+
+impl Prospect {
+    /// `followed` is the source of the sink's moments.
+    fn of(followed: Result<String, MomentError>, source: &str) -> Self {
+        match followed {
+            Ok(followed) if followed == source => Self::Moments,
+            Err(MomentError::Waiting) => Self::Unknown,
+            _ => Self::RuledOut,
+        }
+    }
 }
 
 /// The last moment that was stored, with what its judgement has depended on.
 struct Judged {
     reported: Moment,
     doubts: Vec<(String, Reason)>,
-    at: Instant,
+    /// `None` if a request wants another judgement.
+    at: Option<Instant>,
     moment: SinkMoment,
     effective_ms: i64,
 }
@@ -105,59 +139,122 @@ impl Publisher {
         Self { host, pairs: parking_lot::Mutex::default() }
     }
 
-    /// Publishes a moment that has all of the sink's commits so far, and waits until it is effective.
-    pub(super) async fn settle(&self, source: &str, sink: &str) {
-        let host = &self.host;
-        let began_ms = RealClock.wall_ms();
-
-        let is_pending = || match host.monitor.reported_moment(sink) {
-            Some(Ok(moment)) => moment.is_superseded && moment.snapshot_time_ms < began_ms,
-            _ => true,
-        };
-        if self.has_moments(source, sink).await {
-            host.deliver(&TaskRequest { connector: source.to_owned(), signal: None });
-            host.view().catch_up_statuses().await;
-
-            let reached = async {
-                while is_pending() {
-                    time::sleep(SETTLE_POLL).await;
-                }
-            };
-            let _ = time::timeout(SETTLE_TIMEOUT, reached).await;
+    /// Lowers the times of a sink's `copies` to those until which the catalog serves them.
+    pub(super) async fn limit_to_served(&self, source: &str, sink: &str, copies: &mut [CopyFreshness]) {
+        // Someone waits, so the source should not pause before its next cut.
+        if self.prospect(source, sink).await == Prospect::Moments {
+            self.host.deliver(&TaskRequest { connector: source.to_owned(), signal: None });
         }
+        self.publish_now(source, sink).await;
+
+        let pair = self.pair(source, sink);
+        let pair = pair.lock().await;
+        for copy in copies.iter_mut().filter(|copy| copy.sink == sink) {
+            copy.standing.complete_until_ms = copy.standing.complete_until_ms.min(pair.times.of(&copy.table));
+        }
+    }
+
+    /// Publishes a moment that a request has found, or a later one. Returns whether the catalog has caught up with it.
+    pub(super) async fn serve(&self, found: &SinkMoment) -> bool {
+        let SinkMoment { source, sink, .. } = found;
+        if found.snapshot_time_ms.is_none() || self.prospect(source, sink).await == Prospect::RuledOut {
+            return true;
+        }
+
+        // A table may have rejoined since the last judgement.
+        if let Some(judged) = &mut self.pair(source, sink).lock().await.judged {
+            judged.at = None;
+        }
+
+        let is_listed = self.publish_now(source, sink).await;
+        let served_ms = catalog::served_moments(&self.host.monitor, sink).map(|served| served.last.snapshot_time_ms);
+        is_listed && served_ms >= found.snapshot_time_ms
+    }
+
+    /// Publishes what is known, and waits until that is effective. Returns whether the tables are listed.
+    async fn publish_now(&self, source: &str, sink: &str) -> bool {
+        let host = &self.host;
+        host.view().catch_up_statuses().await;
 
         let mut copies = host.monitor.ages(source);
         copies.retain(|copy| copy.sink == sink);
-        self.publish(source, sink, &copies).await;
 
-        // New tables are listed only at an effective moment.
+        // The lock keeps the next moment back, so that the tables are listed at this one.
         let pair = self.pair(source, sink);
-        let effective_ms = pair.lock().await.judged.as_ref().map_or(0, |judged| judged.effective_ms);
-        let wait_ms = (effective_ms + 1 - RealClock.wall_ms()).clamp(0, SETTLE_TIMEOUT.as_millis() as i64);
+        let mut pair = pair.lock().await;
+        if !self.publish_locked(source, sink, &copies, &mut pair).await {
+            return false;
+        }
+
+        let effective_ms = pair.judged.as_ref().map_or(0, |judged| judged.effective_ms);
+        let wait_ms = (effective_ms + 1 - RealClock.wall_ms()).clamp(0, MAX_EFFECT_WAIT_MS);
         time::sleep(Duration::from_millis(wait_ms.unsigned_abs())).await;
 
-        log_failure(self.list_tables(source, sink, &copies, &mut *pair.lock().await).await);
+        self.update_tables(source, sink, &copies, &mut pair).await
     }
 
     fn pair(&self, source: &str, sink: &str) -> Arc<Mutex<Pair>> {
         Arc::clone(self.pairs.lock().entry((source.to_owned(), sink.to_owned())).or_default())
     }
 
-    async fn has_moments(&self, source: &str, sink: &str) -> bool {
-        self.host.monitor.profiles.row_handling(sink).keeps_current_rows
-            && moment::source_of(&self.host, sink, None).await.is_ok_and(|own| own == source)
+    async fn prospect(&self, source: &str, sink: &str) -> Prospect {
+        for name in [source, sink] {
+            if !self.host.profile(name).await.is_some_and(|profile| profile.is_declared) {
+                return Prospect::Unknown;
+            }
+        }
+
+        if !self.host.monitor.profiles.row_handling(sink).keeps_current_rows {
+            return Prospect::RuledOut;
+        }
+        Prospect::of(moment::source_of(&self.host, sink, None).await, source)
     }
 
     /// `copies` are those of the source in that sink.
     async fn publish(&self, source: &str, sink: &str, copies: &[CopyFreshness]) {
+        let pair = self.pair(source, sink);
+        self.publish_locked(source, sink, copies, &mut *pair.lock().await).await;
+    }
+
+    /// Returns false if this worker publishes nothing for them.
+    async fn publish_locked(&self, source: &str, sink: &str, copies: &[CopyFreshness], pair: &mut Pair) -> bool {
         if !self.host.owns(source) || !catalog::is_iceberg_sink(self.host.view(), sink) {
-            return;
+            return false;
         }
 
-        let pair = self.pair(source, sink);
-        let mut pair = pair.lock().await;
-        log_failure(self.list_tables(source, sink, copies, &mut pair).await);
-        log_failure(self.store_moment(source, sink, copies, &mut pair).await);
+        self.update_tables(source, sink, copies, pair).await;
+        log_failure(self.store_moment(source, sink, copies, pair).await);
+        true
+    }
+
+    /// Lists the tables, and notes until when they are served. Returns whether that was possible.
+    async fn update_tables(&self, source: &str, sink: &str, copies: &[CopyFreshness], pair: &mut Pair) -> bool {
+        let is_listed = log_failure(self.list_tables(source, sink, copies, pair).await) == Some(true);
+
+        if is_listed && let Some(served) = self.served(source, sink, pair) {
+            let times = copies.iter().filter_map(|copy| Some((copy.table.clone(), copy.standing.complete_until_ms?)));
+            pair.times.observe(times.collect(), served, RealClock.wall_ms());
+        }
+        is_listed
+    }
+
+    /// Which of a sink's commits the catalog serves of a source's tables. `None` while a moment takes effect.
+    fn served(&self, source: &str, sink: &str, pair: &Pair) -> Option<Served> {
+        let monitor = &self.host.monitor;
+        let stored = catalog::served_moments(monitor, sink).filter(|stored| stored.source == source);
+        let reported = monitor.reported_moment(sink).and_then(Result::ok);
+
+        // Without a moment, readers get each table's head. The first moment must not take any of that back.
+        let Some(newest) = stored.as_ref().and_then(|stored| stored.times.last()) else {
+            let first = reported.filter(|moment| moment.is_superseded && !pair.is_overtaken(moment));
+            return Some(first.map_or(Served::All, |first| Served::Until(first.snapshot_time_ms)));
+        };
+        if newest.effective_ms > RealClock.wall_ms() {
+            return None;
+        }
+
+        let is_newest = reported.is_some_and(|it| it.snapshot_time_ms <= newest.snapshot_ms && !it.is_superseded);
+        Some(if is_newest { Served::All } else { Served::Until(newest.snapshot_ms) })
     }
 
     async fn store_moment(
@@ -171,10 +268,16 @@ impl Publisher {
         let notes = &host.view().notes;
         let store = |served: Option<ServedMoments>| notes.store_all(&notes.moments, vec![(sink.to_owned(), served)]);
 
-        if !self.has_moments(source, sink).await {
-            pair.judged = None;
-            let is_own = notes.moments.get(sink).is_some_and(|served| served.source == source);
-            return if is_own { store(None).await } else { Ok(()) };
+        match self.prospect(source, sink).await {
+            Prospect::Moments => {}
+            Prospect::Unknown => return Ok(()),
+            Prospect::RuledOut => {
+                pair.judged = None;
+                pair.ruled_out_ms = RealClock.wall_ms();
+
+                let is_own = notes.moments.get(sink).is_some_and(|served| served.source == source);
+                return if is_own { store(None).await } else { Ok(()) };
+            }
         }
 
         // Its publisher has ended between the two steps, so no request has seen that moment.
@@ -184,6 +287,10 @@ impl Publisher {
         }
 
         let Ok(Some(reported)) = moment::reported(host, sink) else { return Ok(()) };
+        if stored.is_none() && pair.is_overtaken(&reported) {
+            return Ok(());
+        }
+
         let reported = Moment { is_superseded: false, ..reported };
         let doubts: Vec<_> = copies.iter().filter_map(|it| Some((it.table.clone(), it.standing.doubt()?))).collect();
         if stored.is_some() && pair.judged.as_ref().is_some_and(|judged| judged.holds(&reported, &doubts)) {
@@ -212,17 +319,18 @@ impl Publisher {
 
         let effective_ms = served.times.last().map_or(0, |last| last.effective_ms);
         store(Some(served)).await?;
-        pair.judged = Some(Judged { reported, doubts, at: Instant::now(), moment, effective_ms });
+        pair.judged = Some(Judged { reported, doubts, at: Some(Instant::now()), moment, effective_ms });
         Ok(())
     }
 
+    /// Returns false if the list has to wait. New tables are listed only at an effective moment.
     async fn list_tables(
         &self,
         source: &str,
         sink: &str,
         copies: &[CopyFreshness],
         pair: &mut Pair,
-    ) -> Result<(), BusError> {
+    ) -> Result<bool, BusError> {
         let host = &self.host;
         let notes = &host.view().notes;
         let tables = &host.offsets().tables;
@@ -230,7 +338,7 @@ impl Publisher {
         let now_ms = RealClock.wall_ms();
         let is_early = pair.judged.as_ref().is_some_and(|judged| judged.effective_ms > now_ms);
         let Some(profile) = host.profile(source).await.filter(|_| tables.is_loaded(source) && !is_early) else {
-            return Ok(());
+            return Ok(false);
         };
 
         let whole = whole_tables(copies, pair.judged.as_ref().map(|judged| &judged.moment));
@@ -238,7 +346,7 @@ impl Publisher {
         let versions = [tables.version(source), notes.served_tables.version()];
         let inputs = ListInputs { versions, output, whole };
         if pair.listed.as_ref() == Some(&inputs) || copies.is_empty() {
-            return Ok(());
+            return Ok(true);
         }
 
         let has_ended = |copy: &&CopyFreshness| {
@@ -275,7 +383,7 @@ impl Publisher {
         changes.extend(obsolete.into_keys().map(|name| (name, None)));
         notes.store_all(&notes.served_tables, changes).await?;
         pair.listed = Some(inputs);
-        Ok(())
+        Ok(true)
     }
 }
 
@@ -283,7 +391,8 @@ impl Judged {
     /// Whether another judgement would give the same. A doubt may have ended between two samples.
     fn holds(&self, reported: &Moment, doubts: &[(String, Reason)]) -> bool {
         let may_rejoin = self.moment.tables.iter().any(|table| table.topic.is_some() && table.out_of_step.is_some());
-        self.reported == *reported && self.doubts == doubts && !(may_rejoin && self.at.elapsed() >= REJUDGE)
+        let is_recent = self.at.is_some_and(|at| !may_rejoin || at.elapsed() < REJUDGE);
+        is_recent && self.reported == *reported && self.doubts == doubts
     }
 }
 
@@ -305,8 +414,24 @@ fn has_had_all_rows(standing: &TableStanding) -> bool {
     standing.complete_until_ms.is_some() || (!standing.reasons.is_empty() && standing.reasons.iter().all(is_later))
 }
 
-fn log_failure(stored: Result<(), BusError>) {
-    if let Err(error) = stored {
-        tracing::debug!(%error, "what the catalog serves could not be stored, will retry");
+fn log_failure<T>(stored: Result<T, BusError>) -> Option<T> {
+    stored.inspect_err(|error| tracing::debug!(%error, "what the catalog serves could not be stored, will retry")).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_known_obstacle_ends_the_stored_moments() {
+        for (followed, expected) in [
+            (Ok("shop".to_owned()), Prospect::Moments),
+            (Ok("other".to_owned()), Prospect::RuledOut),
+            (Err(MomentError::NoKey("shop".to_owned())), Prospect::RuledOut),
+            (Err(MomentError::NoAccess), Prospect::RuledOut),
+            (Err(MomentError::Waiting), Prospect::Unknown),
+        ] {
+            assert_eq!(Prospect::of(followed.clone(), "shop"), expected, "{followed:?}");
+        }
     }
 }

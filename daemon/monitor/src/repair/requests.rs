@@ -25,7 +25,7 @@ use levada_env::{
     time::{self, Duration},
 };
 use levada_reconciler::{
-    CopyFreshness, Dismissal, Interruption, Reconciler, Rejection, ResyncRequest, SinkMoment, TablePeriods,
+    CopyFreshness, Dismissal, Interruption, MomentError, Reconciler, Rejection, ResyncRequest, SinkMoment, TablePeriods,
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -138,10 +138,24 @@ impl Repairs {
         Box::pin(moment::find(&self.0.host, source, sink))
     }
 
-    /// Waits until the catalog serves what a sink has committed of a source's tables, or for a few seconds if the sink
-    /// reaches no moment. Only the source's owner can bring that about.
-    pub fn update_catalog<'a>(&'a self, source: &'a str, sink: &'a str) -> BoxFuture<'a, ()> {
-        Box::pin(self.1.settle(source, sink))
+    /// As [`Self::moment`], but fails unless the catalog serves that moment or a later one.
+    pub fn served_moment<'a>(&'a self, source: &'a str, sink: &'a str) -> BoxFuture<'a, Result<SinkMoment>> {
+        Box::pin(async move {
+            let found = self.moment(source, sink).await?;
+            if !self.1.serve(&found).await {
+                return Err(RepairError::NoMoment { sink: sink.to_owned(), reason: MomentError::NotServed });
+            }
+            Ok(found)
+        })
+    }
+
+    /// As [`Self::freshness`], but the tables of an Iceberg sink are complete only as far as the catalog serves them.
+    pub fn served_freshness<'a>(&'a self, source: &'a str, sink: &'a str) -> BoxFuture<'a, Vec<CopyFreshness>> {
+        Box::pin(async move {
+            let mut copies = self.freshness(source).await;
+            self.1.limit_to_served(source, sink, &mut copies).await;
+            copies
+        })
     }
 
     /// A source's resynchronization on this worker: the one with this id, or the latest.

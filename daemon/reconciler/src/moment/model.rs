@@ -138,12 +138,21 @@ pub enum MomentError {
     /// The source writes no cuts yet.
     #[error("a worker of an earlier release is in the group; upgrade it")]
     OlderWorkers,
+    /// The cuts cannot be written or read.
+    #[error(
+        "its source cannot write the topic __levada-cuts.PREFIX, or it cannot read that topic. With ACLs, grant both; the \
+         topic must also exist, and not be compacted"
+    )]
+    NoAccess,
     /// Too many of its tables are left out.
     #[error("more than {} of its tables are out of step; run `levada why`", Moment::MAX_LEFT_OUT)]
     TooManyLeftOut,
     /// It has left its group, so a user may have moved its offsets past unwritten records.
     #[error("it is stopped or has failed; resume it, or run `levada why`")]
     Halted,
+    /// It has one, which is yet to be stored for the catalog.
+    #[error("the catalog does not serve its newest one yet; try again")]
+    NotServed,
     /// It has yet to reach a cut, or the worker has yet to observe it.
     #[error(
         "it has not reached a commit of the database since it or its source started; try again after its next write, or run \
@@ -155,7 +164,7 @@ pub enum MomentError {
 impl MomentError {
     /// Whether it may end without a change of a configuration.
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::OlderWorkers | Self::TooManyLeftOut | Self::Halted | Self::Waiting)
+        !matches!(self, Self::NoChangeLog | Self::NoSource | Self::NoKey(_) | Self::SeveralSources)
     }
 }
 
@@ -163,6 +172,7 @@ impl From<NoMoment> for MomentError {
     fn from(reason: NoMoment) -> Self {
         match reason {
             NoMoment::SeveralSources => Self::SeveralSources,
+            NoMoment::NoAccess => Self::NoAccess,
             NoMoment::TooManyLeftOut => Self::TooManyLeftOut,
             // The source is known to have the key by then, so the task has yet to notice it.
             NoMoment::NoCuts | NoMoment::Waiting => Self::Waiting,

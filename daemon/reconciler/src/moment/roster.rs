@@ -116,10 +116,12 @@ impl Roster {
             return Err((*reason).into());
         }
 
-        // A cut does not list a topic that has had no record.
+        // A cut does not list a table that its source has yet to find. A sink of current tables holds none of its records back.
         let state = self.topics.get(topic);
         let end_offset = if cut.offsets.contains_key(topic) {
             cut.end_offset(topic, state.and_then(|state| state.id.as_ref())).ok_or(Reason::CatchingUp)?
+        } else if reported.is_some() && state.is_some_and(|state| state.has_records) {
+            return Err(Reason::CatchingUp);
         } else {
             0
         };
@@ -204,6 +206,15 @@ mod tests {
 
         sound.note_later_doubts([("b".to_owned(), consistency::Reason::Resynchronizing)].into());
         assert_eq!(outcomes(&sound, chain(false), None), [Ok(30), Err(Reason::Repair)]);
+    }
+
+    #[test]
+    fn a_current_table_with_records_is_out_of_step_at_a_cut_that_does_not_list_it() {
+        let cut = Cut { offsets: [("a".to_owned(), 30)].into(), ..Cut::default() };
+        let of_b = |reported: Option<&Moment>| roster(Ok(0), 31, "first").moment(&cut, reported).tables[1].out_of_step;
+
+        assert_eq!(of_b(Some(&Moment::default())), Some(Reason::CatchingUp));
+        assert_eq!(of_b(None), None, "a view leaves the later records out");
     }
 
     #[test]

@@ -115,7 +115,12 @@ impl RoutedControl {
         self.read(source, &format!("moment?sink={}", encoded(sink)))
     }
 
-    /// The freshness of a source's tables, once the catalog serves what a sink has committed of them.
+    /// The same, once the catalog serves it.
+    pub(crate) fn served_moment(&self, source: &str, sink: &str) -> Pending<'_, SinkMoment> {
+        self.read(source, &format!("moment?sink={}&served=true", encoded(sink)))
+    }
+
+    /// The freshness of a source's tables, as far as the catalog serves those of a sink.
     pub(crate) fn served_freshness(&self, source: &str, sink: &str) -> Pending<'_, Vec<CopyFreshness>> {
         self.read(source, &format!("freshness?served={}", encoded(sink)))
     }

@@ -46,8 +46,13 @@ impl Consumption {
         };
 
         for (topic, own) in self.topics.iter().filter(|(topic, _)| is_open(topic)) {
-            // A topic that the cut does not list had no record yet.
-            let end = if cut.offsets.contains_key(topic) { cut.end_offset(topic, own.id.as_ref()) } else { Some(0) };
+            // The records of a topic that the cut does not list may be another client's, which no later cut would cover.
+            let is_listed = cut.offsets.contains_key(topic);
+            if !is_listed && own.position.max(own.inherited_end) > 0 {
+                continue;
+            }
+
+            let end = if is_listed { cut.end_offset(topic, own.id.as_ref()) } else { Some(0) };
             match end {
                 Some(end) if own.position >= end.max(own.inherited_end) => _ = consumed.ends.insert(topic.clone(), end),
                 Some(_) => _ = consumed.left_out.insert(topic.clone(), LeftOut::CatchingUp),

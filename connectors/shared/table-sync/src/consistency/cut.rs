@@ -128,7 +128,7 @@ pub struct Cut {
     /// The timestamp of its record, by the clock of the source's worker. Only a [`Chain`](super::Chain) sets it.
     #[serde(skip)]
     pub written_ms: i64,
-    /// The end offset of each topic.
+    /// The end offset of each topic. A change log's cuts list only the topics that its source knows to be its own.
     pub offsets: BTreeMap<String, i64>,
     /// The table of each topic that has one. A change log's cuts list only the tables that are out of step or have
     /// exceptions, and those that have just rejoined.
@@ -170,7 +170,7 @@ impl Cut {
         self.offsets.get(topic).copied().filter(|_| is_same)
     }
 
-    /// The values of its records, which must be written in one transaction.
+    /// The values of its records, which must be written in a row.
     pub fn into_values(self) -> Vec<Vec<u8>> {
         let mut values = Vec::new();
         let mut pending = vec![self];

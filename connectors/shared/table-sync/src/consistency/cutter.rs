@@ -121,6 +121,10 @@ impl Cutter {
 
     /// Notes the end of an acknowledged batch. A broker may not return it for a batch that was resent.
     pub fn acknowledged(&mut self, topic: &str, end_offset: Option<i64>) {
+        if let Some(log) = &mut self.log {
+            log.note_own(topic);
+        }
+
         let known = self.delta.offsets.entry(topic.to_owned()).or_default();
         *known = end_offset.unwrap_or(0).max(*known);
         // A topic that has not grown was recreated, and has a new id.
@@ -134,6 +138,16 @@ impl Cutter {
         if self.own_end.replace(end_offset) >= Some(end_offset) {
             self.full_at = Duration::ZERO;
         }
+    }
+
+    /// Notes that a cut may be missing from their topic. A reader skips the next ones up to a full one.
+    pub fn cut_lost(&mut self) {
+        self.full_at = Duration::ZERO;
+    }
+
+    /// Notes that someone else has written to the cuts' topic, such as a replaced task. Readers may have followed its cut.
+    pub fn cuts_interrupted(&mut self, now: Duration) {
+        self.full_at = self.full_at.min(now + BUSY_INTERVAL);
     }
 
     /// Whether the records so far end with a transaction.
@@ -210,7 +224,10 @@ impl Cutter {
 
     /// Whether the next commit has to include a cut.
     pub fn is_due(&self, now: Duration) -> bool {
-        self.is_between && (self.wants_ends(now) || !self.delta.offsets.is_empty() || !self.delta.tables.is_empty())
+        let has_changes = !self.delta.offsets.is_empty()
+            || !self.delta.tables.is_empty()
+            || self.log.as_ref().is_some_and(LogTables::has_unlisted);
+        self.is_between && (has_changes || self.wants_ends(now))
     }
 
     /// Whether the next cut is full, and so needs the end offsets of [`Self::topics`].
@@ -261,6 +278,10 @@ impl Cutter {
             }
             (cut.is_full, cut.offsets, cut.tables) = (true, self.offsets.clone(), self.tables.clone());
         }
+        if let Some(log) = &mut self.log {
+            log.list_own(&mut cut, &self.offsets, &self.topic_ids);
+        }
+
         if cut.is_full || self.wants_ends(now) {
             self.full_at = Duration::MAX;
         }

@@ -1,6 +1,7 @@
-//! Which tables of a change log are out of step. It has no copies, so its source names them at each boundary.
+//! Which topics belong to a change log, and which of its tables are out of step. It has no copies, so its source names those
+//! at each boundary.
 
-use super::{Boundary, Membership, Reason};
+use super::{Boundary, Cut, Membership, Reason};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the cutter of a change log knows of its tables.
@@ -10,12 +11,40 @@ pub(super) struct LogTables {
     topics: BTreeMap<String, String>,
     /// The columns that the source has read from the live table, by topic.
     reselected: BTreeMap<String, BTreeSet<String>>,
+    /// The topics of those tables, and the others that the task has written. Any client may write a further one under the prefix.
+    own: BTreeSet<String>,
+    /// The own topics that no cut has listed yet.
+    unlisted: BTreeSet<String>,
 }
 
 impl LogTables {
     /// Returns whether the topic is new.
     pub(super) fn note_topic(&mut self, table: String, topic: String) -> bool {
+        self.note_own(&topic);
         self.topics.insert(table, topic.clone()) != Some(topic)
+    }
+
+    pub(super) fn note_own(&mut self, topic: &str) {
+        if !self.own.contains(topic) {
+            self.own.insert(topic.to_owned());
+            self.unlisted.insert(topic.to_owned());
+        }
+    }
+
+    pub(super) fn has_unlisted(&self) -> bool {
+        !self.unlisted.is_empty()
+    }
+
+    /// Makes a cut list the own topics and no other. One that has no record ends at 0, so that a sink holds its first back.
+    pub(super) fn list_own(&mut self, cut: &mut Cut, ends: &BTreeMap<String, i64>, ids: &BTreeMap<String, String>) {
+        let unlisted = std::mem::take(&mut self.unlisted);
+        for topic in if cut.is_full { &self.own } else { &unlisted } {
+            cut.offsets.insert(topic.clone(), ends.get(topic).copied().unwrap_or(0));
+            cut.topic_ids.extend(ids.get(topic).map(|id| (topic.clone(), id.clone())));
+        }
+
+        cut.offsets.retain(|topic, _| self.own.contains(topic));
+        cut.topic_ids.retain(|topic, _| self.own.contains(topic));
     }
 
     pub(super) fn note_reselected(&mut self, reselected: BTreeMap<String, BTreeSet<String>>) {

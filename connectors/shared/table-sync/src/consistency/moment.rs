@@ -30,7 +30,7 @@ declare_extensions! {
 pub struct ConsumedCut {
     /// Which cut it is.
     pub mark: CutMark,
-    /// The end offset of each of the task's other topics.
+    /// The end offset of each of the task's topics that ends at it.
     pub ends: BTreeMap<String, i64>,
     /// The topics that cannot end at it.
     pub left_out: BTreeMap<String, LeftOut>,
@@ -58,7 +58,8 @@ pub struct Moment {
     pub snapshot_time_ms: i64,
     /// The cut.
     pub cut: CutMark,
-    /// The topics whose tables may have other records at that time. It lacks those that the cut itself calls out of step.
+    /// The topics whose tables may have other records at that time. It lacks those that the cut itself calls out of step,
+    /// or does not list.
     #[serde(skip_serializing_if = "is_default")]
     pub left_out: BTreeMap<String, LeftOut>,
     /// Whether rows have been committed since.
@@ -99,6 +100,8 @@ pub enum NoMoment {
     NoCuts,
     /// Several of its sources have it, and their commits have no common order.
     SeveralSources,
+    /// A source's task cannot write the topic of the cuts, or a sink's task may not read it.
+    NoAccess,
     /// More than [`Moment::MAX_LEFT_OUT`] of its tables are left out.
     TooManyLeftOut,
     /// No round has ended at a cut since the task began, or since its last moment became void. A reason of a later release

@@ -9,22 +9,27 @@ use crate::{
     source_task::{
         boundary::PollPosition,
         commit::{commit, committed},
-        cuts::Cuts,
+        cuts::{Cuts, PendingCut},
         producer,
     },
     store::{DeltaEncoder, EncodedOffsets, base_owner},
     submitted_records::{Committable, SubmittedRecords},
     task::{BUS_RETRY, FailedRecord, Guarantee, Stage, TargetState, TaskFailure, TaskMetrics, Tolerance},
 };
-use levada_bus::{AckReport, BoxFuture, BusError, BusProducer, ProduceFailure, ProducerRecord};
-use levada_connector_api::{Checkpoint, ConnectorError, TransactionEnd};
+use levada_bus::{AckReport, BoxFuture, BusError, BusProducer, ProduceFailure, ProducerRecord, WriteRecord};
+use levada_connector_api::{Checkpoint, ConnectorError, SourceOffset, SourcePartition, TransactionEnd};
 use levada_env::{Instant, time};
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 /// The name of a commit in the task's health.
 const COMMIT: &str = "offset commit";
 /// The longest wait for acknowledgements before the loop checks for a pause or a due commit.
 const BACKLOG_WAIT: Duration = Duration::from_millis(100);
+/// The only key of a source partition that never has an offset.
+const FENCE_KEY: &str = "levada_fence";
 
 impl Runner {
     pub(super) fn checkpoint(&mut self, checkpoint: Checkpoint) {
@@ -309,10 +314,13 @@ impl Runner {
     /// Commits the transaction. A failure ends the task: its source has already moved past the records, and only a new
     /// task reads them again.
     fn commit_transaction(&mut self) -> Result<(), TaskFailure> {
-        self.append_cut().inspect_err(|_| self.set_covered(false))?;
+        let cut = self.take_cut().inspect_err(|_| self.set_covered(false))?;
         let offsets = self.submitted.take();
         let encoded = self.encode(&offsets);
-        if let Err(error) = self.write_and_commit(&encoded) {
+
+        let needs_fence = encoded.offsets.is_empty() && cut.as_ref().is_some_and(PendingCut::needs_fence);
+        let fenced = if needs_fence { self.append_fence() } else { Ok(()) };
+        if let Err(error) = fenced.and_then(|()| self.write_and_commit(&encoded)) {
             self.is_commit_in_doubt = true;
             self.deltas = DeltaEncoder::default();
             TaskMetrics::add(&self.shared.metrics.offset_commit_failure, 1);
@@ -341,6 +349,10 @@ impl Runner {
             committed(&self.shared, &offsets, &mut **self.task.lock());
         }
         self.report_flush();
+
+        if let Some((cuts, cut)) = self.cuts.as_mut().zip(cut) {
+            cuts.write(&self.shared, &self.spec.options, cut);
+        }
         self.take_acks()
     }
 
@@ -348,16 +360,29 @@ impl Runner {
         self.cuts.as_ref().is_some_and(Cuts::is_owed)
     }
 
-    /// Adds a cut to a transaction that ends between two of the source's.
-    fn append_cut(&mut self) -> Result<(), TaskFailure> {
+    /// Takes the cut of a transaction that ends between two of the source's.
+    fn take_cut(&mut self) -> Result<Option<PendingCut>, TaskFailure> {
         if !self.cuts.as_ref().is_some_and(|cuts| cuts.cutter.is_between() && cuts.may_cut()) {
-            return Ok(());
+            return Ok(None);
         }
         self.drain()?;
         match (self.is_idle(), &mut self.cuts) {
-            (true, Some(cuts)) => cuts.append(&self.shared, &self.spec, &mut *self.producer),
-            _ => Ok(()),
+            (true, Some(cuts)) => cuts.take(&self.shared, &self.spec, &mut *self.producer),
+            _ => Ok(None),
         }
+    }
+
+    /// Appends a tombstone that deletes no offset. An empty transaction would be committed without a request, and so also by a
+    /// task that has been replaced (invariant 8).
+    fn append_fence(&mut self) -> levada_bus::Result<()> {
+        let connector = self.shared.id.connector.clone();
+        let partition = SourcePartition::from_iter([(FENCE_KEY.to_owned(), true.into())]);
+
+        let (topic, mut records) = self.offset_records(&connector, &[(Arc::new(partition), SourceOffset::new())])?;
+        for record in &mut records {
+            record.value = None;
+        }
+        self.append_records(&topic, &records)
     }
 
     /// The stored form of a commit's offsets. Only a preset uses deltas, because Kafka Connect may take over any other source.
@@ -396,18 +421,31 @@ impl Runner {
     }
 
     fn append_offsets(&mut self, connector: &str, offsets: &[Committable]) -> levada_bus::Result<()> {
+        let (topic, records) = self.offset_records(connector, offsets)?;
+        self.append_records(&topic, &records)
+    }
+
+    /// The records that store offsets, and their topic, which the producer has loaded.
+    fn offset_records(
+        &mut self,
+        connector: &str,
+        offsets: &[Committable],
+    ) -> levada_bus::Result<(Arc<str>, Vec<WriteRecord>)> {
         let store = self.spec.offsets.clone();
-        let (topic, records) = self.persist(|producer| {
+        self.persist(|producer| {
             let (store, connector, offsets) = (store.clone(), connector.to_owned(), offsets.to_vec());
             Box::pin(async move {
                 let (topic, records) = store.records(&connector, &offsets).await?;
                 producer.load_topic(&topic, false).await?;
                 Ok((topic, records))
             })
-        })?;
-        for record in &records {
+        })
+    }
+
+    fn append_records(&mut self, topic: &Arc<str>, records: &[WriteRecord]) -> levada_bus::Result<()> {
+        for record in records {
             self.producer.append(ProducerRecord {
-                topic: &topic,
+                topic,
                 partition: record.partition,
                 key: Some(&record.key),
                 value: record.value.as_deref(),

@@ -102,7 +102,12 @@ pub(super) fn reported_moment(view: &View, sink: &str) -> Option<Result<Moment, 
         return reports.find(|report| !report.as_ref().is_ok_and(|moment| !moment.spans.is_empty()));
     }
 
-    let moments: Vec<_> = reports.flatten().collect();
+    let reports: Vec<_> = reports.collect();
+    if reports.contains(&Err(NoMoment::NoAccess)) {
+        return Some(Err(NoMoment::NoAccess));
+    }
+
+    let moments: Vec<_> = reports.into_iter().flatten().collect();
     Some(common_moment(&moments).ok_or(NoMoment::Waiting))
 }
 

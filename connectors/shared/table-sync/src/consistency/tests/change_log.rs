@@ -1,6 +1,7 @@
 //! What the cuts of a change log say and cost, and which of them a sink has consumed.
 
 use crate::{Review, TABLE_KEY, consistency::*};
+use levada_connector_api::Checkpoint;
 use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -146,6 +147,46 @@ fn only_a_working_table_in_step_holds_a_cut_back() {
     let loading = log.consumed(&[("s.0", 4), ("s.1", 3), ("s.new", 1), ("s.x", 0)], &[]);
     assert_eq!(loading.ends, map(&[("s.0", 4), ("s.1", 3), ("s.new", 1)]));
     assert!(loading.left_out.is_empty());
+}
+
+#[test]
+fn a_topic_of_another_client_is_never_held_back_but_the_first_row_of_an_empty_table_is() {
+    let mut log = Log::new(0);
+    log.ends.insert("s.client".to_owned(), 3);
+    log.write(&["s.0"], &Boundary::default());
+    assert_eq!(log.cuts[0].offsets, map(&[("s.0", 1), ("s.x", 0)]));
+
+    let consumed = log.consumed(&[("s.0", 2), ("s.client", 5), ("s.later", 1), ("s.x", 1)], &[]);
+    assert_eq!(consumed.ends, map(&[("s.0", 1), ("s.x", 0)]));
+    assert!(consumed.left_out.is_empty());
+}
+
+#[test]
+fn a_table_that_a_scan_finds_after_a_restart_is_listed_with_its_earlier_records() {
+    let mut log = Log::new(0);
+    log.ends.insert("s.b".to_owned(), 3);
+    log.write(&[], &Boundary::default());
+
+    let [partition, offset] = [json!({ "server": "s", TABLE_KEY: "b" }), json!({ "levada_topic": "s.b" })]
+        .map(|it| it.as_object().unwrap().clone());
+    log.cutter.checkpoint(&Checkpoint::new(0, partition.into(), offset));
+
+    let cut = log.second(&[], &Boundary::default()).unwrap();
+    assert!(!cut.is_full);
+    assert_eq!(cut.offsets, map(&[("s.b", 3)]));
+}
+
+#[test]
+fn a_full_cut_follows_a_lost_one_at_once_and_that_of_another_task_soon() {
+    let mut log = Log::new(100);
+    let boundary = Boundary::default();
+    log.second(&["s.1"], &boundary);
+
+    log.cutter.cut_lost();
+    assert!(log.second(&[], &boundary).unwrap().is_full);
+
+    log.cutter.cuts_interrupted(log.now);
+    assert_eq!((1..=20).find(|_| log.second(&[], &boundary).is_some_and(|cut| cut.is_full)), Some(10));
 }
 
 #[test]
