@@ -87,13 +87,18 @@ pub(super) fn run(arguments: &FreshnessArgs) -> Result<(), CliError> {
         return print_moment(&waiter, arguments);
     }
 
-    let copies = block_on(selected_copies(&waiter, arguments))?;
+    let mirror = block_on(connectors_of(&rest, &arguments.connector))?;
+    let connector = mirror.map_or_else(|| arguments.connector.clone(), |mirror| mirror.source());
+
+    let select = |data: &Value| arguments.selected(data);
+    let is_complete = |copies: &Vec<CopyFreshness>| shortfall(copies, arguments).is_none();
+    let copies = block_on(waiter.wait([&connector, "freshness"], &[], select, is_complete))?;
 
     // A query may follow at once.
     let mut reason = shortfall(&copies, arguments);
     for of_sink in copies.chunk_by(|one, other| one.sink == other.sink) {
         if reason.is_none() && arguments.until.is_some() {
-            reason = block_on(catalog_shortfall(&waiter, &of_sink[0].sink, arguments))?;
+            reason = block_on(catalog_shortfall(&waiter, &connector, &of_sink[0].sink, arguments))?;
         }
     }
 
@@ -116,26 +121,18 @@ pub(super) fn run(arguments: &FreshnessArgs) -> Result<(), CliError> {
     reason.map_or(Ok(()), |reason| Err(CliError::drift(reason)))
 }
 
-/// The selected tables, once they are complete or the wait is over.
-async fn selected_copies(waiter: &Waiter<'_>, arguments: &FreshnessArgs) -> Result<Vec<CopyFreshness>, CliError> {
-    let mirror = connectors_of(waiter.rest, &arguments.connector).await?;
-    let connector = mirror.map_or_else(|| arguments.connector.clone(), |mirror| mirror.source());
-
-    let select = |data: &Value| arguments.selected(data);
-    waiter.wait([&connector, "freshness"], &[], select, |copies| shortfall(copies, arguments).is_none()).await
-}
-
 /// Why the catalog does not serve the complete tables of a sink, once it does or the wait is over.
 async fn catalog_shortfall(
     waiter: &Waiter<'_>,
+    connector: &str,
     sink: &str,
     arguments: &FreshnessArgs,
 ) -> Result<Option<String>, CliError> {
-    let is_late = |copy: &CopyFreshness| copy.standing.complete_until_ms < arguments.until;
+    let is_late = |copy: &CopyFreshness| copy.sink == sink && copy.standing.complete_until_ms < arguments.until;
     let is_served = |copies: &Vec<CopyFreshness>| !copies.is_empty() && !copies.iter().any(is_late);
 
     let select = |data: &Value| arguments.selected(data);
-    let copies = waiter.wait([sink, "freshness"], &[("served", sink)], select, is_served).await?;
+    let copies = waiter.wait([connector, "freshness"], &[("served", sink)], select, is_served).await?;
     if is_served(&copies) {
         return Ok(None);
     }

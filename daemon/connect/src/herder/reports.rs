@@ -217,7 +217,7 @@ impl TableNotes for TaskReports {
         drop(configs);
 
         sources.retain(|name, _| self.shares_cluster(name, task));
-        CutCoverage::of(&Vec::from_iter(sources.into_values()))
+        CutCoverage::of(&sources.into_values().collect::<Vec<_>>())
     }
 
     fn former_columns(&self, task: &TaskId) -> BTreeMap<String, Vec<String>> {

@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_current_table_with_records_is_out_of_step_at_a_cut_that_does_not_list_it() {
-        let cut = Cut { offsets: [("a".to_owned(), 30)].into(), ..Cut::default() };
+        let cut: Cut = serde_json::from_value(json!({"offsets": {"a": 30}})).unwrap();
         let of_b = |reported: Option<&Moment>| roster(Ok(0), 31, "first").moment(&cut, reported).tables[1].out_of_step;
 
         assert_eq!(of_b(Some(&Moment::default())), Some(Reason::CatchingUp));
