@@ -904,6 +904,9 @@ paths:
                       rejected_key: {type: [string, "null"], description: The key whose password a server has rejected}
                       is_password_rejected: {type: boolean, description: Also if the password comes from a config provider}
                       is_access_denied: {type: boolean, description: Whether a permission or an access rule has made it fail}
+                      address: {type: [string, "null"], description: "Where its data is, without credentials"}
+                      store_url: {type: [string, "null"], description: "The server of its object store, unless that is the cloud's own"}
+                      is_unused: {type: boolean, description: Whether it is known to have moved no record so far}
                       unreadable_records:
                         type: array
                         description: The records at which the converters of a sink's tasks have failed
@@ -3474,6 +3477,7 @@ components:
           waits_for: {enum: [upstream, source, read, comparison, sink, null], description: Only beyond the sink's freshness.max.age.ms}
           verdict: {enum: [equal, not_verifiable, inconclusive, different, null]}
           equal_at_ms: {type: [integer, "null"], description: When a verification or the audit last found it equal}
+          stopped_in: {type: array, items: {type: string}, description: The sinks that do not get its changes because of a stop}
           is_out_of_reach: {type: boolean, description: Whether it is too large for the audit's budget}
     EditEffects:
       type: array

@@ -99,7 +99,7 @@ def test_a_connector_from_its_file_to_its_end(cli, scratch, unique):
     cli.refused("offsets", "reset", name, code=VALIDATION, words=["--stop"])
 
     cli.run("connectors", "pause", name, "--wait")
-    assert "resume" in cli.text("why", name)
+    assert "resume" in cli.text("why", name, "--exit-code")
     assert "configuration created" in [event["text"] for event in cli.json("connectors", "show", name)["events"]]
     assert "EVENT" in cli.text("connectors", "show", name)
     cli.run("connectors", "resume", name, "--wait")
@@ -133,6 +133,7 @@ def test_why_names_the_cause_and_the_command_that_helps(cli, scratch, unique):
     told = cli.text("why", name)
     assert "no/such/dir" in told and f"levada connectors restart {name} --failed" in told, told
     assert name in cli.text("why", "-o", "name").splitlines()
+    cli.run("why", name, "--exit-code", code=4)
     cli.run("connectors", "restart", name, "--failed", "--wait", code=FAILED)
     cli.run("connectors", "delete", name)
 

@@ -221,6 +221,8 @@ fn release_idle_segments(log: &PartitionLog) {
 fn report(log: &PartitionLog, what: &str, result: Result<(), LogError>) {
     match result {
         Ok(()) | Err(LogError::Closed | LogError::LogDirOffline { .. }) => {}
+        // The directory logs a full disk once for all its partitions.
+        Err(LogError::StorageFull { .. }) if log.log_dir().is_full() => {}
         Err(error) => tracing::warn!(partition = %log.topic_partition(), %error, "{what} failed"),
     }
 }

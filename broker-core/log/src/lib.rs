@@ -121,6 +121,7 @@ mod segment;
 mod segment_list;
 mod shutdown;
 mod snapshot_files;
+mod space_log;
 mod sync;
 mod synced_ends;
 mod tail_cache;

@@ -17,6 +17,7 @@ use crate::cleaner_control::CleanerControl;
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::options::LogManagerOptions;
+use crate::space_log::SpaceLog;
 use crate::synced_ends::SyncedEnds;
 use crate::topic_partition::TopicPartition;
 use crate::trash::Trash;
@@ -27,11 +28,6 @@ const RECHECK_BYTES: i64 = 64 << 20;
 const MIN_SEGMENT_LIMIT: u64 = 4 << 20;
 /// The interval between checks of a full disk.
 const RECHECK_FULL: Duration = Duration::from_millis(200);
-/// The interval between warnings about a full disk.
-const LOG_FULL_INTERVAL: Duration = Duration::from_secs(60);
-/// The minimum time between a full-disk warning and the message that space is available again. Near the limit, small
-/// records fit while large ones do not.
-const LOG_RECOVERY_AFTER: Duration = Duration::from_secs(1);
 
 /// The divisor for the part of the disk reserve that only the metadata log may use.
 const METADATA_RESERVE_DIVISOR: u64 = 4;
@@ -98,8 +94,7 @@ pub struct LogDir {
     append_jobs: AtomicU64,
     /// When a write was last rejected for lack of space.
     last_rejected: Mutex<Option<Instant>>,
-    /// When a full disk was last logged, or `None` while there is space.
-    logged_full: Mutex<Option<Instant>>,
+    space_log: Mutex<SpaceLog>,
     /// The byte budget for queued batches of ordinary topics. `reserved_queue` is the budget for topics that may use
     /// the disk reserve.
     queue: ByteBudget,
@@ -147,7 +142,7 @@ impl LogDir {
             rejected: AtomicU64::new(0),
             append_jobs: AtomicU64::new(0),
             last_rejected: Mutex::new(None),
-            logged_full: Mutex::new(None),
+            space_log: Mutex::default(),
             cleaning: CleanerControl::new(options.cleaner_bytes),
             hold: RwLock::new(Arc::new(move |_, _| held_from)),
             trash: Mutex::default(),
@@ -267,9 +262,7 @@ impl LogDir {
             let fits = allowance - bytes as i64 >= floor;
             *checked = Some((now, !fits));
             if fits {
-                if !is_internal
-                    && self.logged_full.lock().take_if(|at| now.duration_since(*at) >= LOG_RECOVERY_AFTER).is_some()
-                {
+                if !is_internal && self.space_log.lock().admits_recovery(now) {
                     tracing::info!(dir = %self.path.display(), "disk space is available again; accepting records");
                 }
                 return Ok(());
@@ -324,9 +317,7 @@ impl LogDir {
         let rejected = self.rejected.fetch_add(1, Ordering::Relaxed) + 1;
         let now = self.env.clock.now();
         *self.last_rejected.lock() = Some(now);
-        let mut logged = self.logged_full.lock();
-        if logged.is_none_or(|at| now.duration_since(at) >= LOG_FULL_INTERVAL) {
-            *logged = Some(now);
+        if self.space_log.lock().admits_warning(now) {
             let (dir, reserve) = (self.path.display(), self.reserve);
             tracing::warn!(
                 %dir, reserve, "refused" = rejected,

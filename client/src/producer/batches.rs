@@ -45,6 +45,10 @@ const NOT_TRANSACTIONAL: ClientError =
 /// Decides, from its topic, whether the next batch is compressed transparently.
 pub(super) type TransparentCompression = Box<dyn Fn(&str) -> bool + Send + Sync>;
 
+/// A batch that has failed this often is logged, but a producer logs only one in each interval.
+const ATTEMPTS_BEFORE_WARNING: u32 = 5;
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 /// A partition that a producer has opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Slot(usize);
@@ -126,6 +130,8 @@ pub struct BatchProducer {
     refreshes: Vec<(Arc<str>, BoxFuture<'static, Vec<Topic>>)>,
     completed: Vec<Completion>,
     next_batch: u64,
+    /// When a failing batch was last logged.
+    warned_at: Option<Instant>,
     /// Buffers that the next sends return. Each batch adds at most one.
     spare: Vec<Vec<u8>>,
     pub(super) transparent_compression: Option<TransparentCompression>,
@@ -171,6 +177,7 @@ impl BatchProducer {
             retry: None,
             refreshes: Vec::new(),
             completed: Vec::new(),
+            warned_at: None,
             next_batch: 0,
             spare: Vec::new(),
             transparent_compression: None,
@@ -525,7 +532,9 @@ impl BatchProducer {
         };
         if let Outcome::Retry { error, .. } = &outcome {
             let (topic, number, attempts) = (&partition.topic, partition.index, partition.queue.attempts(batch));
-            if attempts % 10 == 5 {
+            // An outage or a full disk fails the batches of all partitions alike.
+            if attempts >= ATTEMPTS_BEFORE_WARNING && self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                self.warned_at = Some(Instant::now());
                 tracing::warn!(%topic, partition = number, attempts, %error, "produce still fails; retrying");
             } else {
                 tracing::debug!(%topic, partition = number, attempts, %error, "produce failed; retrying");

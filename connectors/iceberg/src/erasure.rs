@@ -2,6 +2,7 @@
 
 use crate::kinds::ERASURE_OVERDUE;
 use levada_connector_api::Diagnostic;
+use levada_table_sync::EndpointFault;
 use std::time::{Duration, Instant};
 
 /// Consecutive failed attempts.
@@ -22,16 +23,15 @@ impl FailedErasure {
     pub(crate) fn report(&self, limit: Duration, now: Instant) -> Diagnostic {
         let error = &self.error;
         if now.saturating_duration_since(self.since) < limit / 3 {
-            return Diagnostic::note(format!(
-                "the erasure of deleted rows failed, and is tried again within a minute: {error}"
-            ));
+            let text = format!("the erasure of deleted rows failed, and is tried again within a minute: {error}");
+            return EndpointFault::Maintenance.mark(Diagnostic::note(text));
         }
 
         let text = format!(
             "deleted values stay beyond iceberg.maintenance.erase-within-ms. The sink erases them once this error \
              ends: {error}"
         );
-        Diagnostic::degraded(text).with_kind(ERASURE_OVERDUE)
+        EndpointFault::Maintenance.mark(Diagnostic::degraded(text).with_kind(ERASURE_OVERDUE))
     }
 }
 

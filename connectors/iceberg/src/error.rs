@@ -3,7 +3,7 @@
 use crate::assignment::Slot;
 use levada_connector_api::{ConnectorError, ErrorKind};
 use levada_iceberg::{Error, catalog::CatalogError};
-use levada_table_sync::target::follower::TableError;
+use levada_table_sync::{EndpointFault, target::follower::TableError};
 use std::{fmt::Display, io};
 
 /// The remedy for a partition spec that is in the way. Dropping its field does not help, because the table keeps the spec.
@@ -30,6 +30,28 @@ impl TableGone {
     pub(crate) fn marks(error: &ConnectorError) -> bool {
         error.source.as_ref().is_some_and(|cause| cause.is::<Self>())
     }
+}
+
+/// Marks a transient error of the catalog or the store. It repeats that error's message, so that no summary grows.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Unavailable(String);
+
+fn marked_if_transient(error: ConnectorError) -> ConnectorError {
+    if error.kind != ErrorKind::Retriable {
+        return error;
+    }
+
+    let cause = Unavailable(error.message.clone());
+    error.caused_by(cause)
+}
+
+/// How an error blames the catalog or the store, if it does.
+pub(crate) fn endpoint_fault(error: &ConnectorError) -> Option<EndpointFault> {
+    if error.rejection().is_some() {
+        return Some(EndpointFault::Denied);
+    }
+    error.source.as_ref()?.is::<Unavailable>().then_some(EndpointFault::Unavailable)
 }
 
 /// A failed operation on a table.
@@ -112,7 +134,7 @@ impl From<ConnectorError> for Failure {
 
 impl From<CatalogError> for Failure {
     fn from(error: CatalogError) -> Self {
-        Self::Task(error.into())
+        Self::Task(marked_if_transient(error.into()))
     }
 }
 
@@ -124,7 +146,11 @@ impl From<Error> for Failure {
             // Rows are checked when they are buffered, so the table has changed since.
             Error::Row(reason) => restart(format!("a buffered row no longer fits the table: {reason}")),
             Error::Conflict(reason) => ConnectorError::retriable(reason),
-            error if error.is_transient() => ConnectorError::retriable(error.to_string()),
+            error if error.is_transient() => marked_if_transient(ConnectorError::retriable(error.to_string())),
+            Error::Storage(error) => {
+                let error = ConnectorError::from(error);
+                ConnectorError { kind: ErrorKind::Fatal, ..error }
+            }
             error => ConnectorError::fatal(error.to_string()),
         })
     }

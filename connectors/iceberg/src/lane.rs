@@ -7,7 +7,7 @@
 use crate::{
     assignment::{Assignment, Owned, Slot},
     config::Mode,
-    error::{Failure, TableGone},
+    error::{Failure, TableGone, endpoint_fault},
     event::{Action, Event},
     replay,
     table::{Mirror, Services, TableSink, detached},
@@ -238,6 +238,7 @@ impl Lane {
             error.kind == ErrorKind::Fatal && self.outage.as_ref().is_none_or(|it| it.kind != error.kind);
 
         let failure = TableFailure {
+            fault: endpoint_fault(&error),
             blocked_ms: started.elapsed().as_millis() as u64,
             commit_interval_ms: Some(services.settings.keys.commit_interval.as_millis() as u64),
             ..self.stop.as_ref().map_or_else(|| failure_of(&error, services), |stop| stop.failure(FailureClass::Target))

@@ -25,7 +25,10 @@ use levada_connector_api::{
 };
 use levada_connector_support::problems::Problems;
 use levada_iceberg::parallel;
-use levada_table_sync::target::stops::{StopReporter, StoppedTable, TableId};
+use levada_table_sync::{
+    EndpointFault,
+    target::stops::{StopReporter, StoppedTable, TableId},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Bound,
@@ -686,7 +689,8 @@ impl Running {
     fn report_status(&self) {
         let tables = || self.tables.iter().map(|(name, lane)| (name, &lane.table));
         let failed = self.maintainer.failures().into_iter().map(|error| {
-            Diagnostic::note(format!("compaction or snapshot expiry failed, and is tried again later: {error}"))
+            let text = format!("compaction or snapshot expiry failed, and is tried again later: {error}");
+            EndpointFault::Maintenance.mark(Diagnostic::note(text))
         });
         let unerased = self.maintainer.failed_erasures();
         let findings = tables().flat_map(|(_, table)| table.findings()).chain(self.maintainer.unreadable());

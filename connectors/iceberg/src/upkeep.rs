@@ -13,7 +13,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, extension::Extension};
 use levada_iceberg::catalog::TableIdent;
-use levada_table_sync::{ColumnEnd, ColumnEnds, GoneTables, ReadColumnEnds};
+use levada_table_sync::{ColumnEnd, ColumnEnds, EndpointFault, GoneTables, ReadColumnEnds};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -248,7 +248,7 @@ fn slot_at_end(table: &TableSink, topic: &str, end: &ColumnEnd, assignment: &Ass
 
 fn unremoved(error: &str, settings: &Settings) -> Diagnostic {
     let text = format!("a table keeps rows that its source no longer has, until this error ends: {error}");
-    let report = Diagnostic::degraded(text);
+    let report = EndpointFault::Maintenance.mark(Diagnostic::degraded(text));
 
     if settings.erasure_limit().is_some() { report.with_kind(ERASURE_OVERDUE) } else { report }
 }

@@ -22,6 +22,12 @@ pub struct Circumstances {
     pub is_access_denied: bool,
     /// The records at which the converters of a sink's tasks have failed.
     pub unreadable_records: Vec<UnreadableRecord>,
+    /// Where its data is, without credentials, such as `postgres://db:5432/shop` or `iceberg:s3://lake/current`.
+    pub address: Option<String>,
+    /// The server of its object store, unless that is the cloud's own.
+    pub store_url: Option<String>,
+    /// Whether it is known to have moved no record so far, so that no change of its keys leaves data behind.
+    pub is_unused: bool,
 }
 
 /// What one running task adds to its connector's health.

@@ -15,6 +15,7 @@ use levada_bus::{GroupPosition, LostRecords};
 use levada_connector_api::{
     Diagnostic, DiagnosticKind, Ends, Fix, Remedy, ResyncTables, Severity, TopicPartition, cluster::empty_start,
 };
+use levada_reconciler::SinkMoment;
 use levada_table_sync::TableRecord;
 use levada_verify::{TableReport, Verdict};
 use std::collections::BTreeMap;
@@ -36,11 +37,17 @@ pub fn lost_history(topic: &str, occurrence: String) -> Diagnostic {
     Diagnostic::note(text).with_kind(LOST_HISTORY).with_topic(topic).with_occurrence(occurrence)
 }
 
-/// What remains of a gap in a source's stream, for all its tables together.
-pub fn lost_stream(source: &str, occurrence: &str) -> Diagnostic {
+/// What remains of a gap in a source's stream, for all its tables together. `occurrence` is the time at which the source has
+/// resumed, in milliseconds since the epoch. `slot` describes what has kept its position on the server.
+pub fn lost_stream(source: &str, slot: Option<&str>, occurrence: &str) -> Diagnostic {
+    let resumed_ms = occurrence.parse::<i64>().ok().filter(|time_ms| *time_ms > 0);
+    let end = resumed_ms.map(|time_ms| format!(" until it resumed at {}", SinkMoment::literal(time_ms)));
+
     let text = format!(
-        "the history of its tables may lack changes, because source {source} has missed some, and a repair restores \
-         only the current rows"
+        "the history of its tables may lack changes: source {source} lost its position in {}, and missed the changes from \
+         then on{}. A repair restores only the current rows",
+        slot.unwrap_or("the database's log"),
+        end.unwrap_or_default()
     );
     Diagnostic::note(text).with_kind(LOST_HISTORY).with_occurrence(format!("{source}: {occurrence}"))
 }
@@ -348,5 +355,13 @@ mod tests {
 
         assert_eq!(causes.len(), 2);
         assert!(causes[0].message().starts_with("skipped offsets 10 to 24, 40 of topic t, partition 0,"));
+    }
+
+    #[test]
+    fn a_lost_history_names_the_slot_and_the_end_of_the_gap() {
+        let message = lost_stream("shop", Some("replication slot levada_shop"), "1797915600000").message;
+
+        assert!(message.contains("in replication slot levada_shop"), "{message}");
+        assert!(message.contains("2026-12-22 05:00:00"), "{message}");
     }
 }

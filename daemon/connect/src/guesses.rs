@@ -76,6 +76,11 @@ pub const UNNAMED_SLOT_KEYS: [&str; 6] =
 pub const PASSWORD_KEYS: [&str; 2] = ["database.password", "connection.password"];
 /// The key of the JDBC connectors' URL.
 pub const JDBC_URL: &str = "connection.url";
+/// The keys of the server of an object store.
+pub const STORE_URL_KEYS: [&str; 4] = ["iceberg.catalog.s3.endpoint", "store.url", "aws.s3.endpoint", "gcs.endpoint"];
+/// The keys with which a sink replaces or gives up what its target has.
+pub const TAKEOVER_KEYS: [&str; 3] =
+    [levada_connector_api::cluster::ACCEPT_KEY, "iceberg.tables.takeover-enabled", "mirror.adopt.tables"];
 
 const S3_BUCKET: &[&str] = &["s3.bucket.name", "aws.s3.bucket.name", "aws_s3_bucket"];
 const GCS_BUCKET: &[&str] = &["gcs.bucket.name"];

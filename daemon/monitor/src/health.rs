@@ -18,6 +18,7 @@ pub use levada_connect::{
 use levada_connector_api::{Diagnostic, Severity};
 use levada_env::time::Duration;
 use levada_reconciler::{Reason, Report};
+use levada_table_sync::EndpointFault;
 use levada_telemetry::plural::counted;
 use serde::Deserialize;
 
@@ -163,6 +164,9 @@ fn state(run: RunState, causes: &[Cause], is_restarted: bool) -> HealthState {
 /// (invariant 11).
 const SLOW_CALL: Duration = Duration::from_secs(8);
 
+/// A slow sink's `put` may take this many times as long as expected.
+const PUT_TOLERANCE: u32 = 2;
+
 /// Pending work without progress for this long is a stall.
 const NO_PROGRESS: Duration = Duration::from_secs(8);
 
@@ -238,16 +242,26 @@ fn stall(health: &TaskHealth) -> Option<Cause> {
     if health.ended {
         return None;
     }
-    if let Some((call, age)) = health.call.filter(|(_, age)| *age > SLOW_CALL) {
+
+    // A slow sink stalls only once a batch takes much longer than its speed explains.
+    let is_putting = health.call.is_some_and(|(call, _)| call == "put");
+    let allowance = if is_putting { health.expected_put * PUT_TOLERANCE } else { Duration::ZERO };
+
+    if let Some((call, age)) = health.call.filter(|(_, age)| *age > SLOW_CALL.max(allowance)) {
         return Some(CauseKind::Hung.with(format!("{call} has been running for {} s", age.as_secs())));
     }
     if let Some(failing) = health.failing.iter().find(|failing| failing.since > RETRIED) {
         let FailingCall { call, since, error, .. } = failing;
-        let message = format!("{call} has failed for {} s and is retried: {error}", since.as_secs());
-        return Some(CauseKind::Retrying.with(message));
+        let mut cause =
+            CauseKind::Retrying.with(format!("{call} has failed for {} s and is retried: {error}", since.as_secs()));
+        if failing.is_to_endpoint(health.unread.is_some()) {
+            cause.diagnostic = EndpointFault::Unavailable.mark(cause.diagnostic);
+        }
+        return Some(cause);
     }
+
     let since = health.since_progress;
-    if since <= NO_PROGRESS {
+    if since <= NO_PROGRESS.max(allowance) {
         return None;
     }
     if let Some(unread) = health.unread.filter(|unread| *unread > 0) {

@@ -15,8 +15,9 @@ use crate::{
         HeldLog, Monitor, TrimmedLog, WorkerObservation,
         job::ScheduledJob,
         jobs::{
-            Advice, DiskWatch, FormerColumns, HealthLog, Holding, IdleTables, LateRuleNotes, LocalPaths, PositionPoll,
-            Profiling, Rotation, SharedHealth, SlotWatch, UnerasedCopies, UnfilledColumns, VerificationSchedule,
+            Advice, DeletedTopics, DiskWatch, FormerColumns, HealthLog, Holding, IdleTables, LateRuleNotes, LocalPaths,
+            PositionPoll, Profiling, Rotation, SharedHealth, SlotWatch, UnerasedCopies, UnfilledColumns,
+            VerificationSchedule,
         },
         pipeline_checks, serve_requests,
     },
@@ -122,6 +123,7 @@ fn node_jobs(node: Node) -> Vec<ScheduledJob> {
     let mut jobs = vec![
         ScheduledJob::new(Profiling::default()),
         ScheduledJob::new(Advice::default()),
+        ScheduledJob::new(DeletedTopics::default()),
         ScheduledJob::new(HistorySampler(node.history)),
     ];
     if let Some(log) = node.log {

@@ -38,7 +38,7 @@ pub use context::{Context, PipelineState};
 pub use control::{Command, ConnectorControl, Health, TaskReport};
 pub use databases::Databases;
 pub use error::{ErrorKind, Pending, PipelineError};
-pub use explanation::{ConnectorReports, explain};
+pub use explanation::{ConnectorReports, FIRST_STEPS, explain};
 pub use levada_table_sync::setup::{database::Preparation, url::InvalidMirror};
 pub use log_admin::{Expiry, LogAdmin};
 pub use members::{Member, Members};

@@ -112,7 +112,8 @@ async fn observe(
 
         let mut found = tables_of(&facts, members, &topics);
         found.retain(|table| table.topic.as_ref().is_none_or(|topic| members.is_read_by(&sink.name, topic)));
-        for table in found {
+        for mut table in found {
+            table.stopped_in.extend((table.standing.flow == Flow::Stopped).then(|| sink.name.clone()));
             table_summary::merge(&mut tables, table);
         }
     }

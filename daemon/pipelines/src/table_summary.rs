@@ -21,12 +21,13 @@ pub(crate) fn merge(tables: &mut Tables, table: TableStatus) {
     let age_ms = known.age_ms.max(table.age_ms);
     let verdict = known.verdict.max(table.verdict);
     let is_out_of_reach = known.is_out_of_reach || table.is_out_of_reach;
+    let stopped_in = [known.stopped_in.as_slice(), &table.stopped_in].concat();
 
     // A sink that is never compared, such as a webhook, must not hide the proof of the others.
     let equal_at_ms = known.equal_at_ms.into_iter().chain(table.equal_at_ms).min();
 
     let worst = if badness(&table) > badness(known) { table } else { std::mem::take(known) };
-    *known = TableStatus { standing, lag, age_ms, verdict, equal_at_ms, is_out_of_reach, ..worst };
+    *known = TableStatus { standing, stopped_in, lag, age_ms, verdict, equal_at_ms, is_out_of_reach, ..worst };
 }
 
 /// A table is complete only as far as each of its `copies` is.

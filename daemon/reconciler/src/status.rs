@@ -28,6 +28,9 @@ pub struct TableStatus {
     /// Whether it flows, and whether it is right and complete.
     #[serde(flatten, serialize_with = "with_state")]
     pub standing: TableStanding,
+    /// The sinks of its pipeline that do not get its changes because of a stop.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stopped_in: Vec<String>,
     /// The records that the source has sent to its topic since the source's tasks have started.
     pub records_sent: Option<u64>,
     /// Why it is stopped or out of date, and what else its users should know.

@@ -32,6 +32,14 @@ fn a_kind_about_wrong_data_says_what_happens_instead() {
 }
 
 #[test]
+#[cfg(all(feature = "http", feature = "iceberg", feature = "mysql", feature = "postgres", feature = "s3"))]
+fn each_first_step_belongs_to_a_kind() {
+    for (name, _) in levada_pipelines::FIRST_STEPS {
+        assert!(specs().any(|spec| spec.kind.name() == *name), "{name} is not a kind");
+    }
+}
+
+#[test]
 fn the_paragraph_of_a_kind_names_the_key_that_accepts_its_result() {
     for spec in specs() {
         for instead in spec.instead {

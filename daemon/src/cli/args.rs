@@ -243,7 +243,7 @@ pub(super) struct PluginScanArgs {
     pub file: PathBuf,
 
     /// Time after which the process exits
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = super::duration::named_ms)]
     pub timeout_ms: u64,
 }
 

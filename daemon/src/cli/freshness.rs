@@ -197,6 +197,7 @@ fn print_moment(rest: &Rest, arguments: &FreshnessArgs) -> Result<(), CliError> 
         format!("In step:   {in_step} of {} tables", moment.tables.len()),
     ];
     lines.extend(moment.tables.iter().filter_map(|table| Some(format!("  {}: {}", table.table, remark(table)?))));
+    lines.extend(empty_tables(&moment.tables));
 
     let text = lines.iter().map(|line| clean(line) + "\n").collect();
     let names = Vec::from_iter(moment.timestamp.clone());
@@ -209,13 +210,24 @@ fn print_moment(rest: &Rest, arguments: &FreshnessArgs) -> Result<(), CliError> 
 fn remark(table: &MomentTable) -> Option<String> {
     if let Some(reason) = table.out_of_step {
         Some(format!("out of step, because {}", reason.explanation()))
-    } else if table.end_offset == Some(0) {
-        Some("it had no row yet, so it may have no snapshot at that time".to_owned())
     } else if !table.newer_columns.is_empty() {
         Some(format!("the values of {} can be newer than their rows", table.newer_columns.join(", ")))
     } else {
         None
     }
+}
+
+/// One line for all tables that had no row yet. A database can have hundreds.
+fn empty_tables(tables: &[MomentTable]) -> Option<String> {
+    let empty: Vec<_> =
+        tables.iter().filter(|table| table.out_of_step.is_none() && table.end_offset == Some(0)).collect();
+
+    let subject = match empty[..] {
+        [] => return None,
+        [only] => only.table.clone(),
+        [first, ..] => format!("{} and {} more", first.table, empty.len() - 1),
+    };
+    Some(format!("  {subject}: no row yet, so perhaps no snapshot at that time"))
 }
 
 /// Why the selected tables cannot all be read at the moment.

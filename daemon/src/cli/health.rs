@@ -21,7 +21,7 @@ pub(super) struct HealthArgs {
     pub live: bool,
 
     /// Maximum time to wait for the response
-    #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = super::duration::timeout_ms)]
     pub timeout: u64,
 
     #[command(flatten)]
@@ -37,8 +37,9 @@ async fn probe(arguments: &HealthArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
     // Apache Kafka's worker has `/health` too.
     let path: &[&str] = if arguments.live { &["health", "live"] } else { &["health"] };
-    let response = time::timeout(Duration::from_secs(arguments.timeout), rest.get(path)).await;
-    let timed_out = |_| CliError::runtime(format!("no response from {} in {} s", rest.address(), arguments.timeout));
+    let response = time::timeout(Duration::from_millis(arguments.timeout), rest.get(path)).await;
+    let limit = super::output::units::duration(arguments.timeout);
+    let timed_out = |_| CliError::runtime(format!("no response from {} in {limit}", rest.address()));
     let data = response.map_err(timed_out)??;
     let status = clean(data["status"].as_str().unwrap_or("healthy"));
     Output { data, text: format!("{status}\n"), names: vec![status] }.print(arguments.access.output)

@@ -25,10 +25,13 @@ pub(super) async fn of(rest: &Rest, name: &str) -> Option<DeletedConnector> {
     if is_deleted { named(rest, name).await } else { None }
 }
 
-/// Those that have left something in a database, where it does harm. Offsets and topics alone are what a deletion means.
 pub(super) async fn harmful(rest: &Rest) -> Vec<DeletedConnector> {
-    let is_harmful = |leftover: &Problem| is_in_database(leftover) || leftover.diagnostic.has_impact();
-    all(rest).await.into_iter().filter(|deleted| deleted.leftovers.iter().any(is_harmful)).collect()
+    all(rest).await.into_iter().filter(is_harmful).collect()
+}
+
+/// Whether it has left something in a database, where it does harm. Offsets and topics alone are what a deletion means.
+pub(super) fn is_harmful(deleted: &DeletedConnector) -> bool {
+    deleted.leftovers.iter().any(|leftover| is_in_database(leftover) || leftover.diagnostic.has_impact())
 }
 
 /// The report in `levada why`.

@@ -80,7 +80,7 @@ impl CliError {
         Self { code: 3, message: message.into() }
     }
 
-    /// `connectors diff` or `verify` found a difference, `freshness` an incomplete table, or `repair` a problem for a person.
+    /// `connectors diff` or `verify` found a difference, `freshness` an incomplete table, or `repair` or `why` a problem for a person.
     fn drift(message: impl Into<String>) -> Self {
         Self { code: 4, message: message.into() }
     }

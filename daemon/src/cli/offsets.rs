@@ -151,7 +151,7 @@ async fn change(rest: &Rest, connector: &str, offsets: Option<&Json>, stopping: 
         return Err(CliError::runtime(format!("connector {connector} was deleted; `{forget}` removes its offsets")));
     }
 
-    let waiting = Waiting { wait: true, timeout: 60, ..Waiting::default() };
+    let waiting = Waiting { wait: true, timeout_ms: 60_000, ..Waiting::default() };
     let before = overview_of(rest, connector).await?.state;
     let stops = stopping.stop && before != "STOPPED";
     if stops {

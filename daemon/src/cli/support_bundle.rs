@@ -59,7 +59,7 @@ pub(super) struct SupportBundleArgs {
     pub file: Option<PathBuf>,
 
     /// Maximum time to wait for each part
-    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=100))]
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = super::duration::timeout_ms)]
     pub timeout: u64,
 
     #[command(flatten)]
@@ -75,7 +75,8 @@ pub(super) fn run(arguments: &SupportBundleArgs) -> Result<(), CliError> {
     secrets::add_config(&ConfigDef::default(), &own);
 
     let now = Timestamp::from_millisecond(Env::real().clock.wall_ms()).unwrap_or_default();
-    let mut bundle = Bundle { timeout: Duration::from_secs(arguments.timeout), files: Vec::new(), missing: Vec::new() };
+    let mut bundle =
+        Bundle { timeout: Duration::from_millis(arguments.timeout), files: Vec::new(), missing: Vec::new() };
     block_on(bundle.collect(&rest, now))?;
     let default = || PathBuf::from(format!("levada-support-{}.zip", now.strftime("%Y%m%dT%H%M%SZ")));
     let path = arguments.file.clone().unwrap_or_else(default);

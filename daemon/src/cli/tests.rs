@@ -192,3 +192,46 @@ fn a_repair_takes_all_as_its_limit_of_deletes() {
 
     assert!(matches!(cli.command, args::Command::Verify(verify) if verify.max_deletes == Some(u64::MAX)));
 }
+
+/// The options of a command and of all its subcommands that take a value.
+fn options(command: &Command) -> Vec<&Arg> {
+    let own = command
+        .get_arguments()
+        .filter(|argument| argument.get_long().is_some() && argument.get_action().takes_values());
+    own.chain(command.get_subcommands().flat_map(options)).collect()
+}
+
+#[test]
+fn every_option_for_a_duration_takes_the_same_forms() {
+    const WORDS: [&str; 9] = ["age", "delay", "idle", "interval", "ms", "period", "seconds", "timeout", "wait"];
+    let root = Cli::command();
+
+    let mut count = 0;
+    for option in options(&root) {
+        let long = option.get_long().unwrap();
+        let value_name = option.get_value_names().and_then(<[_]>::first).map(ToString::to_string).unwrap_or_default();
+        let is_duration = long.split('-').any(|word| WORDS.contains(&word))
+            || ["DURATION", "INTERVAL", "MS", "SECONDS"].contains(&value_name.as_str());
+        if !is_duration {
+            continue;
+        }
+        assert_eq!(value_name, "DURATION", "--{long}");
+
+        let alone = Command::new("levada").arg(Arg::new("value").value_parser(option.get_value_parser().clone()));
+        let millis = |text| alone.clone().try_get_matches_from(["levada", text]).ok()?.get_one::<u64>("value").copied();
+        let bare_ms = if long.ends_with("-ms") { 90 } else { 90_000 };
+        for (text, expected) in [
+            ("90", bare_ms),
+            ("500ms", 500),
+            ("100s", 100_000),
+            ("1h30m", 5_400_000),
+            ("PT2H", 7_200_000),
+            ("1d", 86_400_000),
+        ] {
+            assert_eq!(millis(text), Some(expected), "--{long} {text}");
+        }
+        assert_eq!(millis("soon"), None, "--{long}");
+        count += 1;
+    }
+    assert!(count > 10, "{count}");
+}

@@ -21,7 +21,7 @@ use std::{fmt::Write, io::IsTerminal};
 At a terminal it refreshes until Ctrl-C; otherwise it prints once.")]
 pub(super) struct TopArgs {
     /// Refresh interval
-    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = super::duration::timeout_ms)]
     pub interval: u64,
 
     /// Maximum number of connectors on the screen
@@ -54,7 +54,7 @@ pub(super) fn run(arguments: &TopArgs) -> Result<(), CliError> {
                 response.print(format)?;
             }
             if number < count {
-                time::sleep(Duration::from_secs(arguments.interval)).await;
+                time::sleep(Duration::from_millis(arguments.interval)).await;
             }
         }
         Ok(())

@@ -18,7 +18,7 @@ use levada_connector_api::Diagnostic;
 use levada_env::time::{self, Duration};
 use levada_monitor::applications::ApplicationStatus;
 use levada_pipelines::explain;
-use levada_rest::v1::{CauseKind, ChangeLog, Explanation};
+use levada_rest::v1::{CauseKind, ChangeLog, Explanation, Level};
 use serde_json::{Value as Json, json};
 use std::fmt::Write;
 
@@ -36,6 +36,7 @@ const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(15);
   levada why
   levada why orders --all
   levada why --cluster -o json
+  levada why --exit-code > report.txt || mail -s Levada ops < report.txt
 
 The cluster's problems come first. With -o json, yaml or name they go to standard error, unless you pass --cluster.
 So does what deleted connectors have left behind, unless you name one.")]
@@ -52,15 +53,32 @@ pub(super) struct WhyArgs {
     #[arg(long, conflicts_with = "name")]
     pub cluster: bool,
 
+    /// Exit with 4 if there is a problem, or a note that needs attention
+    #[arg(long)]
+    pub exit_code: bool,
+
     #[command(flatten)]
     pub access: Access,
+}
+
+/// What the command prints.
+struct Answer {
+    output: Output,
+    /// Whether it has anything that a person should act on.
+    needs_person: bool,
+}
+
+impl Answer {
+    fn with_cluster(self, health: &ClusterHealth) -> Self {
+        Self { needs_person: self.needs_person || !health.problems.is_empty(), ..self }
+    }
 }
 
 /// Runs `levada why`.
 pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
     let format = arguments.access.output;
-    let output = block_on(async {
+    let answer = block_on(async {
         if arguments.cluster {
             return cluster_output(rest.get(&CLUSTER_HEALTH).await?);
         }
@@ -77,7 +95,7 @@ pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
             }
             if !is_critical(&health) {
                 print_cluster(&health, format)?;
-                return output;
+                return output.map(|answer| answer.with_cluster(&health));
             }
         }
 
@@ -87,11 +105,20 @@ pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
         if !(has(ProblemKind::Starting) && has(ProblemKind::NoQuorum))
             && let Ok(output) = time::timeout(CONNECTORS_TIMEOUT, connectors).await
         {
-            return output;
+            return output.map(|answer| answer.with_cluster(&health));
         }
-        Err(CliError::runtime("the node cannot report on connectors until the problems above are fixed"))
+
+        let message = "the node cannot report on connectors until the problems above are fixed";
+        Err(if arguments.exit_code { CliError::drift(message) } else { CliError::runtime(message) })
     })?;
-    output.print(format)
+
+    answer.output.print(format)?;
+    if arguments.exit_code && answer.needs_person { Err(CliError::drift("")) } else { Ok(()) }
+}
+
+fn needs_person(connectors: &[Diagnosis], problems: &[Explanation]) -> bool {
+    problems.iter().any(|problem| problem.level != Level::Note)
+        || connectors.iter().any(|one| is_unhealthy(&one.found.health) || one.found.unsent_note().is_some())
 }
 
 /// The cluster's health. For one connector, only the critical problems are of interest.
@@ -115,7 +142,7 @@ fn print_cluster(health: &ClusterHealth, format: Format) -> Result<(), CliError>
     Ok(())
 }
 
-fn cluster_output(data: Json) -> Result<Output, CliError> {
+fn cluster_output(data: Json) -> Result<Answer, CliError> {
     let ClusterHealth { problems, checkpoint_age_seconds, .. } = decode(&data)?;
     let kinds = data["problems"].as_array().into_iter().flatten().filter_map(|problem| problem["kind"].as_str());
     let names = kinds.map(str::to_owned).collect();
@@ -124,7 +151,8 @@ fn cluster_output(data: Json) -> Result<Output, CliError> {
     } else {
         cluster_text(&problems, painted())
     };
-    Ok(Output { data, names, text: text + &checkpoint_text(checkpoint_age_seconds) })
+    let output = Output { data, names, text: text + &checkpoint_text(checkpoint_age_seconds) };
+    Ok(Answer { output, needs_person: !problems.is_empty() })
 }
 
 fn checkpoint_text(age_seconds: Option<u64>) -> String {
@@ -143,7 +171,7 @@ fn cluster_text(problems: &[Problem], painted: bool) -> String {
     text
 }
 
-async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problems: bool) -> Result<Output, CliError> {
+async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problems: bool) -> Result<Answer, CliError> {
     if let Some(name) = &arguments.name {
         return named_output(rest, name, arguments.all).await;
     }
@@ -173,17 +201,20 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
     }
 
     let data = all.iter().map(|one| one.data(&problems)).collect();
-    Ok(Output { data, names: all.into_iter().map(|one| one.found.name).collect(), text: text.join("\n") })
+    let needs_person = !deleted.is_empty() || needs_person(&all, &problems);
+    let output = Output { data, names: all.into_iter().map(|one| one.found.name).collect(), text: text.join("\n") };
+    Ok(Answer { output, needs_person })
 }
 
 /// The data describes only what was named. The text for a source also has the sinks of its pipeline.
-async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Output, CliError> {
+async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Answer, CliError> {
     let mirror = connectors_of(rest, name).await?;
     if mirror.is_none()
         && let Some(deleted) = leftovers::of(rest, name).await
     {
         let text = leftovers::text(&deleted);
-        return Ok(Output { data: json!(deleted), names: vec![deleted.name], text });
+        let needs_person = leftovers::is_harmful(&deleted);
+        return Ok(Answer { output: Output { data: json!(deleted), names: vec![deleted.name], text }, needs_person });
     }
 
     let names = mirror.map_or_else(|| vec![name.to_owned()], |mirror| vec![mirror.source(), mirror.sink()]);
@@ -212,7 +243,7 @@ async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Output
     };
     let text =
         connectors_text(&shown, &applications, &problems, shows_all) + &repair::advice(rest, &shown, &problems).await;
-    Ok(Output { data, names, text })
+    Ok(Answer { output: Output { data, names, text }, needs_person: needs_person(&shown, &problems) })
 }
 
 /// The connectors with these names, as far as they can be read.

@@ -56,6 +56,8 @@ pub(super) struct Sender {
     types: RefCell<JsonTypes>,
     /// Whether the server has acknowledged a request with JSON.
     has_sent_json: Cell<bool>,
+    /// The records that the server has accepted so far.
+    pub accepted: Cell<u64>,
 }
 
 /// What became of a request's records.
@@ -95,6 +97,7 @@ impl Sender {
             client,
             types,
             has_sent_json: Cell::new(false),
+            accepted: Cell::new(0),
         })
     }
 
@@ -169,6 +172,7 @@ impl Sender {
         let sent = request.records.clone();
         let end = match delivery {
             Delivery::Accepted => {
+                self.accepted.set(self.accepted.get() + sent.len() as u64);
                 request.records.clear();
                 None
             }

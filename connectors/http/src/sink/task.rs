@@ -14,8 +14,8 @@ use super::{
 };
 use futures_util::future::join_all;
 use levada_connector_api::{
-    Committed, Config, ConnectorError, ErrorKind, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
-    extension::Response,
+    Committed, Config, ConnectorError, Done, ErrorKind, Progress, Result, SinkRecord, SinkTask, SinkTaskContext,
+    TopicPartition, extension::Response,
 };
 use levada_connector_support::serve_target_check;
 use std::{
@@ -46,6 +46,8 @@ struct Running {
     plan: Option<Plan>,
     /// Whether records have been put, whose requests show the state of the server.
     has_had_records: bool,
+    /// The accepted records at the last report of progress.
+    reported: Cell<u64>,
 }
 
 impl HttpSinkTask {
@@ -69,8 +71,15 @@ impl SinkTask for HttpSinkTask {
         let runtime =
             runtime.map_err(|error| ConnectorError::retriable("cannot start the async runtime").caused_by(error))?;
         let sender = Sender::new(settings)?;
-        self.running =
-            Some(Running { runtime, context, sender, origins: Origins::default(), plan: None, has_had_records: false });
+        self.running = Some(Running {
+            runtime,
+            context,
+            sender,
+            origins: Origins::default(),
+            plan: None,
+            has_had_records: false,
+            reported: Cell::new(0),
+        });
         Ok(())
     }
 
@@ -233,10 +242,19 @@ impl Running {
                             return Err(ConnectorError::cancelled());
                         }
                     }
-                    Err(_) => {}
+                    Err(_) => self.report_progress(),
                 }
             }
         })
+    }
+
+    /// Shows the worker that a long `put` has not stalled.
+    fn report_progress(&self) {
+        let done = self.sender.accepted.get();
+        if self.reported.replace(done) != done {
+            let rows = Some(Done { done, total: None });
+            self.context.set_progress(Progress { phase: "sending".to_owned(), rows, ..Progress::default() });
+        }
     }
 
     /// Handles a bad record as configured.

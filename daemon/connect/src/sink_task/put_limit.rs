@@ -12,6 +12,8 @@ const DEADLINE_DIVISOR: u32 = 10;
 /// The time that Kafka Connect's defaults give a sink for each record. A short deadline means a smaller first batch.
 const MILLIS_PER_RECORD: u128 = 600;
 const MIN_RECORDS: usize = 10;
+/// A shorter `put` may consist of fixed costs, and so says nothing about a larger batch.
+const SLOW_PUT: Duration = Duration::from_secs(1);
 
 pub(super) struct PutLimit {
     records: usize,
@@ -19,6 +21,8 @@ pub(super) struct PutLimit {
     floor: usize,
     /// `None` if the consumer alone limits batches.
     target: Option<Duration>,
+    /// The size and the duration of the last batch, if it was slow.
+    last_slow: Option<(usize, Duration)>,
 }
 
 impl PutLimit {
@@ -28,7 +32,7 @@ impl PutLimit {
         let floor = usize::try_from(deadline.as_millis() / MILLIS_PER_RECORD)
             .unwrap_or(usize::MAX)
             .clamp(MIN_RECORDS, KAFKA_MAX_POLL_RECORDS);
-        Self { records: if target.is_some() { floor } else { usize::MAX }, floor, target }
+        Self { records: if target.is_some() { floor } else { usize::MAX }, floor, target, last_slow: None }
     }
 
     /// The maximum size of the next batch.
@@ -36,8 +40,21 @@ impl PutLimit {
         self.records
     }
 
+    /// How long a slow sink needs for `records` at its last speed. Zero for any other sink.
+    pub(super) fn expected(&self, records: usize) -> Duration {
+        let Some((last, took)) = self.last_slow else { return Duration::ZERO };
+
+        // The limit keeps a larger batch within the target.
+        let scaled = took.saturating_mul(u32::try_from(records.div_ceil(last.max(1))).unwrap_or(u32::MAX));
+        took.max(scaled.min(self.target.unwrap_or_default()))
+    }
+
     /// Notes that the sink has accepted `records` after calls that lasted `took` in total.
     pub(super) fn accepted(&mut self, records: usize, took: Duration) {
+        if records > 0 {
+            self.last_slow = (took >= SLOW_PUT).then_some((records, took));
+        }
+
         let Some(target) = self.target else { return };
         let fitting = target.as_nanos().saturating_mul(records as u128) / took.as_nanos().max(1);
         let fitting = usize::try_from(fitting).unwrap_or(usize::MAX).max(self.floor);
@@ -74,5 +91,15 @@ mod tests {
         let mut limit = PutLimit::new(&SinkTaskOptions { has_fixed_batch_size: true, ..SinkTaskOptions::default() });
         limit.accepted(10_000, Duration::from_secs(200));
         assert_eq!(limit.records(), usize::MAX);
+    }
+
+    #[test]
+    fn only_a_slow_sink_is_expected_to_take_long() {
+        let mut limit = PutLimit::new(&SinkTaskOptions::default());
+        limit.accepted(500, Duration::from_secs(5));
+        assert_eq!([1, 1000, 50_000].map(|records| limit.expected(records).as_secs()), [5, 10, 30]);
+
+        limit.accepted(1, Duration::from_millis(50));
+        assert_eq!(limit.expected(50_000), Duration::ZERO);
     }
 }

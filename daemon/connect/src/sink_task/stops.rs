@@ -7,7 +7,10 @@ use crate::task::{Stage, TaskFailure, TraceKinds};
 use levada_bus::PartitionRecords;
 use levada_connector_api::{ConnectorError, Diagnostic, ErrorKind, Fix, Remedy, Result, TopicPartition};
 use levada_env::Instant;
-use levada_table_sync::target::stops::{FailureClass, ReportStops, Retry, StopSchedule, TableFailure, TableId};
+use levada_table_sync::{
+    EndpointFault,
+    target::stops::{FailureClass, ReportStops, Retry, StopSchedule, TableFailure, TableId},
+};
 use std::collections::HashSet;
 
 /// The stopped tables of one task.
@@ -50,8 +53,10 @@ impl Stops {
             return Ok(());
         }
 
+        let is_denied = stage == Stage::TaskPut && error.rejection().is_some();
         let failure = TableFailure {
             offset: Some(offset),
+            fault: is_denied.then_some(EndpointFault::Denied),
             remedies: vec![self.remedy(class, stage, partition, offset)],
             ..TableFailure::new(class, error.message)
         };

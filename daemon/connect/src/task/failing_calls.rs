@@ -18,10 +18,30 @@ pub struct FailingCall {
     pub error: String,
 }
 
+impl FailingCall {
+    /// Whether the call goes to the connector's own database, store or server. A sink's `poll` goes to the log.
+    pub fn is_to_endpoint(&self, is_sink: bool) -> bool {
+        if is_sink { ["put", "pre_commit", TARGET_CHECK].contains(&self.call) } else { self.call == "poll" }
+    }
+}
+
+/// The name of the call with which an idle sink checks its target.
+pub(crate) const TARGET_CHECK: &str = "the check of the target";
+
 /// A failing call counts as recovered once it has returned no records and no error for this long. A shorter time would
 /// be misleading: a connector that starts over after each failure returns no records for a second or two before it
 /// fails again.
 const RECOVERED: Duration = Duration::from_secs(10);
+
+/// What a connector's own evidence says about a call that has failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Connection {
+    Lost,
+    /// It has reached its server again, and the call has not failed since.
+    Restored,
+    /// The call has failed again although it had reached its server, so a connection proves nothing.
+    Relapsed,
+}
 
 struct Entry {
     call: &'static str,
@@ -30,6 +50,7 @@ struct Entry {
     idle_since: Option<Instant>,
     tries: u64,
     error: String,
+    connection: Connection,
 }
 
 /// The failing calls of one task. There are only a few, so a linear search suffices.
@@ -41,9 +62,24 @@ impl FailingCalls {
     pub(super) fn failed(&self, call: &'static str, error: &str) {
         let error = secrets::masked(error).into_owned();
         let mut entries = self.0.lock();
-        match entries.iter_mut().find(|entry| entry.call == call) {
-            Some(entry) => (entry.tries, entry.error, entry.idle_since) = (entry.tries + 1, error, None),
-            None => entries.push(Entry { call, since: Instant::now(), idle_since: None, tries: 1, error }),
+        let Some(entry) = entries.iter_mut().find(|entry| entry.call == call) else {
+            let connection = Connection::Lost;
+            return entries.push(Entry { call, since: Instant::now(), idle_since: None, tries: 1, error, connection });
+        };
+
+        entry.tries += 1;
+        entry.error = error;
+        entry.idle_since = None;
+        if entry.connection == Connection::Restored {
+            entry.connection = Connection::Relapsed;
+        }
+    }
+
+    /// Notes that the connector has reached its server since `call` failed. An idle server gives no other sign of that.
+    pub(super) fn reconnected(&self, call: &'static str) {
+        let mut entries = self.0.lock();
+        for entry in entries.iter_mut().filter(|entry| entry.call == call && entry.connection == Connection::Lost) {
+            entry.connection = Connection::Restored;
         }
     }
 
@@ -75,7 +111,7 @@ impl FailingCalls {
             tries: entry.tries,
             error: entry.error.clone(),
         };
-        self.0.lock().iter().map(call).collect()
+        self.0.lock().iter().filter(|entry| entry.connection != Connection::Restored).map(call).collect()
     }
 }
 
@@ -109,5 +145,17 @@ mod tests {
         calls.0.lock()[0].idle_since = Some(Instant::now() - 2 * RECOVERED);
         assert!(calls.idle("poll") && calls.idle("poll"));
         assert_eq!(calls.list(), []);
+    }
+
+    #[test]
+    fn a_new_connection_ends_a_failure_unless_the_call_keeps_failing_with_one() {
+        let calls = FailingCalls::default();
+        calls.failed("poll", "the database system is starting up");
+        calls.reconnected("poll");
+        assert_eq!(calls.list(), []);
+
+        calls.failed("poll", "the slot is active");
+        calls.reconnected("poll");
+        assert_eq!(calls.list()[0].tries, 2);
     }
 }

@@ -123,6 +123,14 @@ impl TaskMetrics {
         }
     }
 
+    /// Drops the counts of topics that were deleted.
+    pub fn forget_topics(&self, deleted: &[String]) {
+        let mut topics = self.topics.lock();
+        for topic in deleted {
+            topics.remove(topic);
+        }
+    }
+
     /// Records moved per topic.
     pub fn topics(&self) -> Vec<(String, u64)> {
         let mut topics: Vec<_> = self.topics.lock().iter().map(|(topic, count)| (topic.clone(), *count)).collect();

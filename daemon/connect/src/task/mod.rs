@@ -39,6 +39,7 @@ pub(crate) use errors::{ErrorPolicy, Tolerance};
 pub(crate) use errors::{FailedRecord, MIN_RETRY_DELAY};
 pub(crate) use event_source::{EventSource, member, with_table};
 pub use failing_calls::FailingCall;
+pub(crate) use failing_calls::TARGET_CHECK;
 pub use failure::TraceKinds;
 pub use failure::cause;
 pub(crate) use failure::{TaskFailure, exception_class, push_causes};

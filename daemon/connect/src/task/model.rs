@@ -74,6 +74,8 @@ pub struct TaskHealth {
     pub since_progress: Duration,
     /// The connector call that is running, and for how long.
     pub call: Option<(&'static str, Duration)>,
+    /// Sink: how long its present or last `put` should take, if it is known to be slow. Otherwise zero.
+    pub expected_put: Duration,
     /// Source: bytes not yet acknowledged.
     pub in_flight_bytes: u64,
     /// Source: the current guarantee. `None` until the task has its producer.

@@ -17,7 +17,7 @@ use crate::{
 };
 use levada_bus::OwnerToken;
 use levada_connector_api::{
-    ConnectorError, Diagnostic, DiagnosticKind, Ends, Progress, Severity, TaskSignal, TaskState, TopicPartition,
+    ConnectorError, Diagnostic, DiagnosticKind, Done, Ends, Progress, Severity, TaskSignal, TaskState, TopicPartition,
 };
 use levada_converters::Converter;
 use levada_env::{Instant, Rng, SystemRng};
@@ -66,6 +66,9 @@ pub(crate) struct SharedTaskState {
     progress_micros: AtomicU64,
     /// Sink: records between the position and the end of its partitions.
     unread: AtomicU64,
+    expected_put_ms: AtomicU64,
+    /// The most records that a sink has reported as accepted by its target.
+    accepted_rows: AtomicU64,
     partitions: Mutex<Vec<TopicPartition>>,
     failing: FailingCalls,
     reported_progress: Mutex<Option<(i64, Progress)>>,
@@ -124,6 +127,8 @@ impl SharedTaskState {
             started: Instant::now(),
             progress_micros: AtomicU64::new(0),
             unread: AtomicU64::new(0),
+            expected_put_ms: AtomicU64::new(0),
+            accepted_rows: AtomicU64::new(0),
             partitions: Mutex::default(),
             failing: FailingCalls::default(),
             reported_progress: Mutex::new(None),
@@ -227,6 +232,11 @@ impl SharedTaskState {
         self.set_work(&self.unread, records);
     }
 
+    /// Notes how long a sink's next `put` should take.
+    pub(crate) fn set_expected_put(&self, time: Duration) {
+        self.expected_put_ms.store(time.as_millis() as u64, Ordering::Relaxed);
+    }
+
     /// Notes whether a sink has yet to check its target. The end of the check must follow its reports.
     pub(crate) fn set_checking(&self, is_checking: bool) {
         self.is_checking.store(is_checking, Ordering::Release);
@@ -270,11 +280,31 @@ impl SharedTaskState {
     pub(crate) fn set_progress(&self, progress: Progress) {
         let now = self.runtime.clock.wall_ms();
         let (progress, mut reported) = (progress.bounded(), self.reported_progress.lock());
+
         // A call that keeps advancing is not hung, however long it takes.
         if reported.as_ref().is_none_or(|(_, last)| last.rows != progress.rows) {
             self.call.renew();
+            if self.has_lag {
+                self.note_sink_rows(progress.rows);
+            }
+        }
+
+        // Only a source that has reached its server knows how much of the log is left.
+        if !self.has_lag && progress.lag_bytes.is_some() {
+            self.failing.reconnected("poll");
         }
         *reported = Some((now, progress));
+    }
+
+    /// Notes a sink's new count of rows. One with a total belongs to a step, which each failing attempt may repeat. One
+    /// without counts the records that the target has accepted.
+    fn note_sink_rows(&self, rows: Option<Done>) {
+        let Some(rows) = rows else { return };
+
+        self.progressed();
+        if rows.total.is_none() && self.accepted_rows.fetch_max(rows.done, Ordering::Relaxed) < rows.done {
+            self.call_succeeded("put");
+        }
     }
 
     /// Stores the state that the task publishes.
@@ -462,6 +492,7 @@ impl SharedTaskState {
             is_checking: self.is_checking.load(Ordering::Acquire),
             since_progress: self.started.elapsed().saturating_sub(progress),
             call: self.call.current(),
+            expected_put: Duration::from_millis(self.expected_put_ms.load(Ordering::Relaxed)),
             in_flight_bytes: self.in_flight_bytes.load(Ordering::Relaxed),
             guarantee: *self.guarantee.lock(),
             unread: self.has_lag.then(|| self.unread.load(Ordering::Relaxed)),

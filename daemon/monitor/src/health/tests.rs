@@ -196,3 +196,22 @@ fn health_follows_states_and_progress() {
     );
     assert_eq!(derive(Some(&status(Running, &[Running])), &[], operation(9)).state, HealthState::Stalled);
 }
+
+#[test]
+fn a_slow_sink_stalls_only_once_a_put_takes_much_longer_than_usual() {
+    let state = |call, seconds| {
+        let age = Duration::from_secs(seconds);
+        let task = TaskHealth {
+            call: Some((call, age)),
+            since_progress: age,
+            expected_put: Duration::from_secs(20),
+            unread: Some(5),
+            ..TaskHealth::default()
+        };
+        derive(Some(&status(State::Running, &[State::Running])), &[(0, task)], None).state
+    };
+
+    assert_eq!(state("put", 25), HealthState::Healthy);
+    assert_eq!(state("put", 41), HealthState::Stalled);
+    assert_eq!(state("pre_commit", 25), HealthState::Stalled);
+}

@@ -39,8 +39,8 @@ pub(crate) mod jobs {
         act::{holding::Holding, rotation::Rotation, trimming::DiskWatch},
         late_rules::LateRuleNotes,
         observe::{
-            advice::Advice, local_paths::LocalPaths, profiling::Profiling, sink_positions::PositionPoll,
-            slot_watch::SlotWatch, unerased_copies::UnerasedCopies,
+            advice::Advice, deleted_topics::DeletedTopics, local_paths::LocalPaths, profiling::Profiling,
+            sink_positions::PositionPoll, slot_watch::SlotWatch, unerased_copies::UnerasedCopies,
         },
         publish::{
             former_columns::FormerColumns, health_log::HealthLog, idle_tables::IdleTables, shared_health::SharedHealth,

@@ -177,9 +177,11 @@ impl RepairHost {
     /// Stores the finding that the history of a topic, or of all tables of `source`, lacks changes, unless the sink has or
     /// had this one.
     pub(super) fn add_lost_history(&self, source: &str, sink: &str, topic: Option<&str>, occurrence: String) {
+        // A source declares its slot before its other objects.
+        let slot = self.monitor.profiles.get(source).and_then(|own| own.declaration.server_objects.first().cloned());
         let finding = match topic {
             Some(topic) => lost_history(topic, occurrence),
-            None => lost_stream(source, &occurrence),
+            None => lost_stream(source, slot.as_deref(), &occurrence),
         };
         let is_stored = self.view().reports.of(sink).contains(&finding);
 

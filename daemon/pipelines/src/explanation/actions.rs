@@ -1,12 +1,14 @@
 //! Chooses the recommended action of a problem, and lists the other choices.
 
 use super::{
+    first_steps::first_step,
     grouping::{Group, for_all_tables},
+    harm::gives_up_data,
     report::{
-        APPLICATION_LATE, APPLICATION_STOPPED, CONVERTER_MISMATCH, EARLIER_ROWS, FILE_WAITS, LOST_HISTORY, RESTARTED,
-        Report, SHARED_FOLDER, TARGET_MISMATCH,
+        APPLICATION_STOPPED, BUCKET_MISSING, CONVERTER_MISMATCH, DISK_FULL, EARLIER_ROWS, FILE_WAITS, LOST_HISTORY,
+        RESTARTED, Report, SHARED_FOLDER, TARGET_MISMATCH,
     },
-    steps::{advice, command, dismissal, dismissing, edit, new_password, of_remedy, restart},
+    steps::{advice, command, dismissal, dismissing, edit, new_password, of_remedy, restart, running},
 };
 use crate::v1::Step;
 use levada_connect::{
@@ -23,20 +25,45 @@ use std::collections::BTreeSet;
 const MAX_SEPARATE_TABLES: usize = 3;
 
 /// The choices in a report's remedies, each with its steps. A dismissal corrects nothing, so it is not among them.
-fn choices(report: &Report<'_>) -> Vec<Vec<Step>> {
+fn corrections<'a>(report: &'a Report<'_>) -> impl Iterator<Item = &'a [Remedy]> {
+    let dismissal = dismissing(report);
     let all = report.diagnostic.remedies.chunk_by(|_, next| next.is_next_step);
-    let correcting = all.filter(|remedies| remedies[0].action != dismissing(report));
-    correcting.map(|remedies| remedies.iter().map(of_remedy).collect()).collect()
+    all.filter(move |remedies| remedies[0].action != dismissal)
+}
+
+fn choices(report: &Report<'_>) -> Vec<Vec<Step>> {
+    corrections(report).map(|remedies| remedies.iter().map(of_remedy).collect()).collect()
 }
 
 /// The gentlest action that ends all reports of a problem.
 pub(super) fn recommended(group: &Group<'_>) -> Vec<Step> {
-    if let Some(steps) = for_many_tables(group) {
-        return steps;
+    let mut steps = for_many_tables(group).unwrap_or_else(|| for_all_parts(group));
+
+    // The commands only retry or make room, so the first step begins with what ends the cause. It keeps its operation.
+    if let Some((sentence, first)) = for_cause(group.lead).zip(steps.first_mut()) {
+        first.instruction = format!("{sentence} {}", first.instruction);
     }
+    steps
+}
+
+/// What to do about the endpoint or the disk that a report blames.
+fn for_cause(lead: &Report<'_>) -> Option<String> {
+    let endpoint = lead.endpoint();
+
+    match lead.kind_name() {
+        DISK_FULL => Some("Enlarge the node's disk, or delete other files from it.".to_owned()),
+        BUCKET_MISSING => Some(format!("Restore {endpoint}, or create it again.")),
+        _ => lead.outage().map(|fault| endpoint.advice(fault)),
+    }
+}
+
+fn for_all_parts(group: &Group<'_>) -> Vec<Step> {
+    // Background work resumes together with the records.
+    let has_outage = group.lead.outage().is_some();
+    let parts = group.parts().filter(|part| !has_outage || part.lead.outage().is_some());
 
     // The first steps of all tables precede the second ones, so that a shared step, such as a restart, comes once.
-    let mut steps: Vec<_> = group.parts().flat_map(|part| for_lead(part).into_iter().enumerate()).collect();
+    let mut steps: Vec<_> = parts.flat_map(|part| for_lead(part).into_iter().enumerate()).collect();
     steps.sort_by_key(|(position, _)| *position);
 
     let mut seen = BTreeSet::new();
@@ -66,27 +93,59 @@ fn for_lead(group: &Group<'_>) -> Vec<Step> {
         return choices(lead).concat();
     }
 
-    // Only a record or a restart checks a folder again, so an idle table would keep this report forever.
-    if lead.kind_name() == TARGET_MISMATCH && lead.diagnostic.topic.is_none() {
-        return vec![restart("Correct the target as described above, and then run", lead, &[])];
+    if let Some(step) = for_wrong_target(lead) {
+        return vec![step];
     }
 
-    // Their commands give up a target's earlier files or another sink, while the cause is usually a wrong path or mount.
-    if [SHARED_FOLDER, TARGET_MISMATCH].contains(&lead.kind_name()) {
-        return vec![advice("Correct the target as described above. The sink then continues by itself.")];
-    }
+    let Some(remedies) = corrections(lead).find(|remedies| !remedies.iter().any(gives_up_data)) else {
+        return if corrections(lead).next().is_some() { vec![before_giving_up(lead)] } else { without_remedy(lead) };
+    };
 
-    // Its first remedy deletes rows that may exist nowhere else.
-    if lead.kind_name() == EARLIER_ROWS {
-        return vec![advice("Give the sink another table or database. The other choices delete or accept these rows.")];
-    }
-
-    let Some(mut steps) = choices(lead).into_iter().next() else { return without_remedy(lead) };
+    let mut steps: Vec<_> = remedies.iter().map(of_remedy).collect();
     if lead.diagnostic.kind == QUERY_CHANGED {
         let reports = std::iter::once(lead).chain(group.symptoms.iter().copied());
         steps.extend(reports.map(|report| dismissal("Once your queries use them, dismiss this with", report)));
     }
     steps
+}
+
+/// The step for a target that has other data than the sink expects. The commands of these reports give up that data or
+/// another sink, while the cause is usually a wrong path or mount.
+fn for_wrong_target(report: &Report<'_>) -> Option<Step> {
+    let endpoint = report.endpoint();
+
+    Some(match report.kind_name() {
+        // Only a record or a restart checks a folder again, so an idle table would keep this report forever.
+        TARGET_MISMATCH if report.diagnostic.topic.is_none() => {
+            let instruction = format!(
+                "Mount or restore the sink's own files in {endpoint}. If it has none any more, `{}` has the command to \
+                 continue without them. Once they are back, run",
+                other_choices(report)
+            );
+            restart(&instruction, report, &[])
+        }
+        TARGET_MISMATCH => advice(format!(
+            "Move the files of the earlier topic out of its folder in {endpoint}. The sink then continues by itself."
+        )),
+        SHARED_FOLDER => advice("Give the newer sink a place of its own. The other one then continues by itself."),
+        EARLIER_ROWS => {
+            advice("Give the sink another table or database. The other choices delete or accept these rows.")
+        }
+        _ => return None,
+    })
+}
+
+/// The step for a report whose commands all give up data.
+fn before_giving_up(report: &Report<'_>) -> Step {
+    let instruction = format!(
+        "Save whatever only {} has, because the commands for this give up data. To see them, run",
+        report.endpoint()
+    );
+    running(advice(instruction), other_choices(report))
+}
+
+fn other_choices(report: &Report<'_>) -> Action {
+    Action::levada("why", &[report.connector.name], &["--all"])
 }
 
 /// The choices other than `recommended`. Each command appears once.
@@ -158,27 +217,32 @@ fn past_unreadable_records(group: &Group<'_>) -> Vec<Step> {
 }
 
 fn without_remedy(report: &Report<'_>) -> Vec<Step> {
+    let first = first_step(report.kind_name());
+
     let step = match report.cause {
-        Some(CauseKind::ClusterUnavailable) => {
-            advice("Restore the cluster. Its connectors then continue by themselves.")
-        }
+        Some(CauseKind::ClusterUnavailable) => advice(
+            "Start the nodes that are down, or restore their network. The connectors then continue by themselves.",
+        ),
         _ if report.is_halt() => return after_halt(report),
         _ if report.is_being_repaired() => advice("Nothing. The worker repairs this while the source runs."),
-        _ if report.kind_name() == APPLICATION_LATE => {
-            advice("Check that the source runs, and read the application's log.")
-        }
+        _ if report.kind_name() == DISK_FULL => advice("The node then continues by itself."),
         _ if report.kind_name() == RESTARTED => advice("Nothing, unless this recurs. The connector retries by itself."),
         _ if report.kind_name() == LOST_HISTORY => {
             dismissal("Nothing can restore that history. Once its readers know, run", report)
         }
         _ if catalogue::ends(&report.diagnostic).is_stored() => {
-            dismissal("Once you have corrected or accepted this, run", report)
+            let first = first.map(|step| format!("{step} ")).unwrap_or_default();
+            dismissal(&format!("{first}Once you have corrected or accepted this, run"), report)
         }
+        _ if report.outage().is_some() => advice("Each table then resumes by itself, where it has stopped."),
         _ if report.is_stop() => {
             advice("Correct what the error names. The table then resumes by itself, where it has stopped.")
         }
-        Some(_) => advice("Correct this. It then ends by itself."),
-        None => advice("Correct this, or dismiss it if it is intended."),
+        _ if report.fault.is_some() => {
+            advice(format!("Correct what the error says about {}. The sink retries by itself.", report.endpoint()))
+        }
+        Some(_) => advice(first.unwrap_or("Correct what the report names. It then ends by itself.")),
+        None => advice(first.unwrap_or("Correct what the report names, or dismiss it if that is intended.")),
     };
     vec![step]
 }
@@ -196,40 +260,55 @@ fn after_halt(report: &Report<'_>) -> Vec<Step> {
 
     if steps.is_empty() && circumstances.is_password_rejected {
         steps.push(advice("Correct the password where the connector gets it, such as in its config provider."));
-    } else if steps.is_empty() && circumstances.is_access_denied {
-        steps.push(advice("Give the connector's account the access that the server has denied."));
     }
 
+    let has_advice = !steps.is_empty() || report.outage().is_some();
     steps.push(match report.cause {
-        _ if needs_restart && steps.is_empty() => restart("Fix this error, and then run", report, &["--failed"]),
-        _ if needs_restart => restart("Then restart the failed tasks with", report, &["--failed"]),
-        Some(CauseKind::Hung) => restart("If it does not continue soon, run", report, &[]),
-        _ if !steps.is_empty() => advice("The connector then continues by itself."),
-        Some(CauseKind::NoProgress) => command("To see what it waits for, run", report, "logs", &[]),
-        Some(CauseKind::Retrying) => {
-            advice("Check the service that the error names. Once it works, the connector continues by itself.")
+        _ if needs_restart && has_advice => restart("Then restart the failed tasks with", report, &["--failed"]),
+        _ if needs_restart => restart("Correct what the error names, and then run", report, &["--failed"]),
+        Some(CauseKind::Hung) => {
+            let instruction =
+                format!("Check whether {} responds. If the task does not continue soon, run", report.endpoint());
+            restart(&instruction, report, &[])
         }
-        _ => advice("Fix this error. The connector then continues by itself."),
+        _ if has_advice => advice("The connector then continues by itself."),
+        Some(CauseKind::NoProgress) => command("To see what it waits for, run", report, "logs", &[]),
+        Some(CauseKind::Retrying) => advice(
+            "Check the broker or the schema registry that the error names. The connector then continues by itself.",
+        ),
+        _ => advice(
+            first_step(report.kind_name())
+                .unwrap_or("Correct what the error names. The connector then continues by itself."),
+        ),
     });
     steps
 }
 
 /// The steps for an error that the check of a halted connector has found.
 fn for_error(report: &Report<'_>, error: &Finding) -> Vec<Step> {
-    if let Some(remedies) = error.remedies.chunk_by(|_, next| next.is_next_step).next() {
+    let mut choices = error.remedies.chunk_by(|_, next| next.is_next_step);
+    if let Some(remedies) = choices.find(|remedies| !remedies.iter().any(gives_up_data)) {
         return remedies.iter().map(of_remedy).collect();
     }
 
+    let endpoint = report.endpoint();
     let key = error.key.as_deref().unwrap_or("KEY");
     let step = if error.kind == DiagnosticKind::SERVER_SETUP {
-        advice("Have the server's administrator correct this.")
+        advice(format!("Have the administrator of {endpoint} correct this."))
     } else if IDENTITY_KEYS.contains(&key) {
         advice("Check that the node can reach its cloud's token service, and that its identity has the permissions.")
+    } else if report.outage().is_some() {
+        // The check fails for the same reason as the task, and blames whichever key names the endpoint.
+        return Vec::new();
     } else if ADDRESS_KEYS.contains(&key) || report.cause == Some(CauseKind::Retrying) {
-        // A task retries only transient errors, and the check then fails for the same reason.
-        advice("Check that the server in the error is running, and that the node can reach it.")
-    } else {
+        advice(format!("Check that {endpoint} is available, and that the node can reach it."))
+    } else if report.connector.circumstances.is_unused {
         edit("If the configuration is wrong, correct it with", report, key)
+    } else {
+        // Any key may decide where the data is, so another value could start other tables.
+        advice(format!(
+            "Correct what the check has found for {key}, but keep the connector on the data that it has used so far."
+        ))
     };
     vec![step]
 }

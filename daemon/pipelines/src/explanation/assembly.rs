@@ -5,9 +5,10 @@ use super::{
     combining::combined,
     grouping::{Group, group},
     report::{ConnectorReports, Report},
-    wording::{STUCK_REFILL, consequence, headline},
+    wording::{STUCK_REFILL, UNERASED_IN_OUTAGE, consequence, headline},
 };
 use crate::v1::{Explanation, ReportSummary};
+use levada_connector_api::Impact;
 use levada_table_sync::kinds::NEEDS_RESYNC;
 use std::collections::BTreeSet;
 
@@ -25,8 +26,11 @@ fn of_group(group: &Group<'_>) -> Explanation {
     let summary = lead.diagnostic.message.clone();
     let action = actions::recommended(group);
 
-    let errors = if lead.is_halt() { lead.connector.check_errors } else { &[] };
-    let errors = errors.iter().map(|error| error.summary.as_deref().unwrap_or(&error.message));
+    let mut checked = BTreeSet::new();
+    let halts = group.leads().filter(|report| report.is_halt() || report.outage().is_some());
+    let errors =
+        halts.filter(|report| checked.insert(report.connector.name)).flat_map(|report| report.connector.check_errors);
+    let errors = errors.map(|error| error.summary.as_deref().unwrap_or(&error.message));
 
     // Only its sinks report why a waiting source does not continue by itself.
     let reasons = group.all_symptoms().filter(|report| lead.is_halt() && report.diagnostic.kind == NEEDS_RESYNC);
@@ -38,20 +42,33 @@ fn of_group(group: &Group<'_>) -> Explanation {
         message: report.diagnostic.message.clone(),
     };
     let tables = tables_of(group);
+    let reporters = distinct(group.leads().map(|report| report.connector.name));
 
     Explanation {
         kind: lead.diagnostic.kind.clone(),
-        headline: headline(lead, &tables),
+        headline: headline(lead, &reporters, &tables),
         tables,
         level: group.reports().map(Report::level).min().unwrap_or_default(),
         connectors: distinct(group.reports().map(|report| report.connector.name)),
         details: distinct(details.filter(|detail| !summary.contains(detail))),
         summary,
-        consequence: if has_stuck_refill(group) { STUCK_REFILL } else { consequence(lead) }.to_owned(),
+        consequence: consequence_of(group).to_owned(),
         alternatives: actions::alternatives(group, &action),
         combined_action: combined(lead, &action),
         action,
         reports: group.reports().map(named).collect(),
+    }
+}
+
+fn consequence_of(group: &Group<'_>) -> &'static str {
+    let exposes_data = |report: &Report<'_>| report.diagnostic.kind.impact() == Impact::ExposedData;
+
+    if has_stuck_refill(group) {
+        STUCK_REFILL
+    } else if group.lead.outage().is_some() && group.leads().any(exposes_data) {
+        UNERASED_IN_OUTAGE
+    } else {
+        consequence(group.lead)
     }
 }
 

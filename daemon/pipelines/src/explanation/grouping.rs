@@ -1,8 +1,8 @@
 //! Decides which reports are one problem.
 
 use super::report::{
-    AWAITING_RESUMPTION, CONVERTER_MISMATCH, RETRYING_REJECTION, ROWS_SKIPPED, Report, SKIPPED_RECORDS, SLOT_LOST,
-    SLOT_UNWATCHED,
+    AWAITING_RESUMPTION, BUCKET_MISSING, CONVERTER_MISMATCH, DISK_FULL, RETRYING_REJECTION, ROWS_SKIPPED, Report,
+    SKIPPED_RECORDS, SLOT_LOST, SLOT_UNWATCHED,
 };
 use crate::v1::Level;
 use levada_connector_api::{Action, Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables, Severity};
@@ -50,7 +50,7 @@ pub(super) fn group<'a>(reports: &'a [Report<'a>]) -> Vec<Group<'a>> {
     let mut by_connector = BTreeMap::<_, Vec<_>>::new();
     for (index, report) in reports.iter().enumerate() {
         // A connector can have thousands of stored findings, and none of them explains another report.
-        if report.cause.is_some() || is_table_change(&report.diagnostic) {
+        if report.cause.is_some() || report.kind_name() == DISK_FULL || is_table_change(&report.diagnostic) {
             by_connector.entry(report.connector.name).or_default().push(index);
         }
     }
@@ -121,7 +121,11 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
     // The worker sees only that a task stalls, while the connector knows why.
     if matches!(symptom.cause, Some(CauseKind::Hung | CauseKind::NoProgress | CauseKind::Retrying)) {
         let is_same_task = own.task.zip(other.task).is_none_or(|(own, other)| own == other);
-        return (other.severity == Severity::Stalled && is_same_task)
+        let waits_for_endpoint = symptom.cause != Some(CauseKind::Retrying) && cause.outage().is_some();
+        let waits_for_log = symptom.fault.is_none() && cause.kind_name() == DISK_FULL;
+
+        return ((other.severity == Severity::Stalled || waits_for_endpoint) && is_same_task)
+            || waits_for_log
             || cause.cause == Some(CauseKind::ClusterUnavailable);
     }
 
@@ -174,6 +178,34 @@ enum Commands {
     Same(Vec<String>),
     /// Each table has its own, of this form.
     PerTable(Vec<String>),
+    /// They differ, but all end once this endpoint works. `None` stands for the connector's own.
+    OfEndpoint(Option<String>),
+}
+
+/// The likeness of the reports that blame one endpoint, or the node's disk, whatever their kinds and connectors are.
+fn by_endpoint<'a>(lead: &'a Report<'a>) -> Option<Likeness<'a>> {
+    let of_all = |kind, commands| Likeness { connector: "", kind, is_cause: true, has_failed: false, commands };
+    if lead.kind_name() == DISK_FULL {
+        return Some(of_all(DISK_FULL, Commands::OfEndpoint(None)));
+    }
+
+    let shared = lead.endpoint().shared_part(lead.fault?);
+    let connector = if shared.is_some() { "" } else { lead.connector.name };
+    Some(Likeness { connector, ..of_all("", Commands::OfEndpoint(shared.map(str::to_owned))) })
+}
+
+/// Lets the report lead that says most about an endpoint's failure.
+fn with_best_lead(mut group: Group<'_>) -> Group<'_> {
+    if group.lead.fault.is_none() {
+        return group;
+    }
+
+    let mut parts = std::mem::take(&mut group.similar);
+    parts.insert(0, group);
+    parts.sort_by_key(|part| (part.lead.kind_name() != BUCKET_MISSING, part.lead.fault, part.lead.level()));
+
+    let similar = parts.split_off(1);
+    Group { similar, ..parts.remove(0) }
 }
 
 /// The likeness of the reports that need the very same commands.
@@ -246,7 +278,7 @@ fn merge_similar(groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
     let mut merged: Vec<Group<'_>> = Vec::new();
     let mut positions = BTreeMap::new();
     for group in groups {
-        let key = by_table(group.lead).or_else(|| by_commands(group.lead));
+        let key = by_endpoint(group.lead).or_else(|| by_table(group.lead)).or_else(|| by_commands(group.lead));
         let position = key.map_or(merged.len(), |key| *positions.entry(key).or_insert(merged.len()));
 
         if let Some(first) = merged.get_mut(position) {
@@ -255,5 +287,5 @@ fn merge_similar(groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
             merged.push(group);
         }
     }
-    merged
+    merged.into_iter().map(with_best_lead).collect()
 }

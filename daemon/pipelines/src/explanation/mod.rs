@@ -5,7 +5,10 @@
 mod actions;
 mod assembly;
 mod combining;
+mod endpoint;
+mod first_steps;
 mod grouping;
+mod harm;
 mod report;
 mod steps;
 #[cfg(test)]
@@ -13,5 +16,6 @@ mod tests;
 mod wording;
 
 pub use assembly::explain;
+pub use first_steps::FIRST_STEPS;
 pub(crate) use report::AWAITING_RESUMPTION;
 pub use report::ConnectorReports;

@@ -1,16 +1,20 @@
 //! The input of an explanation: each report together with its connector.
 
+use super::endpoint::Endpoint;
 use crate::v1::{Level, Problem};
 use levada_connect::{catalogue, validate::Finding};
-use levada_connector_api::{Diagnostic, Remedy, Severity};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, Severity};
 use levada_monitor::health::{CauseKind, Circumstances};
 use levada_reconciler::Reason;
+use levada_table_sync::EndpointFault;
 
 // The crates that declare these kinds do not export them. A kind's name never changes.
 pub(super) const APPLICATION_LATE: &str = "application_late";
 pub(super) const APPLICATION_STOPPED: &str = "application_stopped";
 pub(crate) const AWAITING_RESUMPTION: &str = "awaiting_resumption";
+pub(super) const BUCKET_MISSING: &str = "bucket_missing";
 pub(super) const CONVERTER_MISMATCH: &str = "converter_mismatch";
+pub(super) const DISK_FULL: &str = "disk_full";
 pub(super) const EARLIER_ROWS: &str = "earlier_rows";
 pub(super) const FILE_WAITS: &str = "file_waits";
 pub(super) const LOST_HISTORY: &str = "lost_history";
@@ -48,6 +52,8 @@ pub(super) struct Report<'a> {
     pub id: String,
     pub is_dismissible: bool,
     pub diagnostic: Diagnostic,
+    /// Set if it blames the connector's database, store or server.
+    pub fault: Option<EndpointFault>,
 }
 
 impl<'a> Report<'a> {
@@ -58,9 +64,44 @@ impl<'a> Report<'a> {
         let report = |(index, Problem { id, dismissible, diagnostic, .. }): (usize, Problem)| {
             let kind = connector.cause_kinds.get(index).copied().unwrap_or(CauseKind::Unknown);
             let cause = (index < connector.causes.len()).then_some(kind);
-            Self { connector: *connector, cause, id, is_dismissible: dismissible, diagnostic }
+            Self { connector: *connector, cause, id, is_dismissible: dismissible, diagnostic, fault: None }
         };
-        connector.problems.iter().cloned().chain(untyped).enumerate().map(report).collect()
+        let mut reports: Vec<_> = connector.problems.iter().cloned().chain(untyped).enumerate().map(report).collect();
+
+        let lacks_bucket = reports.iter().any(|report| report.kind_name() == BUCKET_MISSING);
+        for report in &mut reports {
+            report.fault = report.find_fault(lacks_bucket);
+        }
+        reports
+    }
+
+    fn find_fault(&self, lacks_bucket: bool) -> Option<EndpointFault> {
+        let Diagnostic { kind, severity, remedies, .. } = &self.diagnostic;
+        let circumstances = self.connector.circumstances;
+
+        match self.cause {
+            // A password belongs to one connector, and has a command of its own.
+            Some(CauseKind::Failed) if circumstances.is_password_rejected => None,
+            Some(CauseKind::Failed) if circumstances.is_access_denied => Some(EndpointFault::Denied),
+            Some(CauseKind::Failed) => circumstances.is_restarted.then_some(EndpointFault::Unavailable),
+            _ if self.kind_name() == BUCKET_MISSING || (lacks_bucket && self.is_stop()) => {
+                Some(EndpointFault::Unavailable)
+            }
+            // Connectors and plugins report a request that gets no response in this way.
+            Some(CauseKind::Reported) if *severity == Severity::Stalled && *kind == DiagnosticKind::OTHER => {
+                (remedies.is_empty() && self.endpoint() != Endpoint::Unknown).then_some(EndpointFault::Unavailable)
+            }
+            _ => EndpointFault::of(&self.diagnostic),
+        }
+    }
+
+    /// How its connector's endpoint holds up records, if it does.
+    pub(super) fn outage(&self) -> Option<EndpointFault> {
+        self.fault.filter(|fault| *fault != EndpointFault::Maintenance)
+    }
+
+    pub(super) fn endpoint(&self) -> Endpoint<'a> {
+        Endpoint::of(self.connector.circumstances)
     }
 
     pub(super) fn kind_name(&self) -> &str {

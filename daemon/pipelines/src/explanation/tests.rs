@@ -6,7 +6,7 @@ use levada_connect::{unreadable_record::UnreadableRecord, validate::Finding};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use levada_monitor::health::{CauseKind, Circumstances};
 use levada_reconciler::{ChangedTable, OutdatedCopy};
-use levada_table_sync::kinds::TABLE_INCOMPLETE;
+use levada_table_sync::{EndpointFault, kinds::TABLE_INCOMPLETE};
 
 #[derive(Default)]
 struct Connector {
@@ -254,15 +254,16 @@ fn a_thousand_tables_with_one_remedy_are_one_problem() {
 #[test]
 fn the_advice_for_a_halt_follows_its_kind_and_the_key_of_the_check() {
     for (kind, key, expected) in [
-        (CauseKind::Retrying, Some("iceberg.catalog.uri"), "Check that the server"),
+        (CauseKind::Retrying, Some("iceberg.catalog.uri"), "is available"),
         (CauseKind::Retrying, Some("database.authentication"), "token service"),
-        (CauseKind::Failed, Some("database.hostname"), "Check that the server"),
+        (CauseKind::Failed, Some("database.hostname"), "is available"),
         (CauseKind::Failed, Some("database.dbname"), "--set database.dbname=VALUE"),
         (CauseKind::Failed, None, "`levada connectors restart 'a b' --failed`"),
         (CauseKind::Hung, None, "`levada connectors restart 'a b'`"),
         (CauseKind::Reported, None, "ends by itself"),
     ] {
         let mut connector = Connector::new("a b", kind, &[Diagnostic::degraded("table hangs is missing")]);
+        connector.circumstances.is_unused = true;
         connector.errors.extend(key.map(|key| Finding { key: Some(key.to_owned()), ..Finding::default() }));
 
         let first = explain(&[connector.reports()])[0].action[0].to_string();
@@ -325,4 +326,129 @@ fn a_headline_counts_the_tables_and_states_no_risk_as_a_fact() {
 
     shop.causes.clear();
     assert_eq!(headline(&shop), None);
+}
+
+fn at(address: &str, mut connector: Connector) -> Connector {
+    connector.circumstances.address = Some(address.to_owned());
+    connector
+}
+
+fn error_in(key: &str) -> Finding {
+    Finding { key: Some(key.to_owned()), message: "it fails".to_owned(), ..Finding::default() }
+}
+
+#[test]
+fn a_store_that_fails_for_many_tables_and_sinks_is_one_problem() {
+    for (fault, headline, step) in [
+        (
+            EndpointFault::Denied,
+            "The bucket s3://lake rejects the credentials or the requests of 3 connectors.",
+            "Renew the credentials for the bucket s3://lake,",
+        ),
+        (
+            EndpointFault::Unavailable,
+            "3 connectors cannot use the bucket s3://lake.",
+            "Check that the bucket s3://lake is",
+        ),
+    ] {
+        let sink = |name, address| {
+            let overdue =
+                Diagnostic::degraded("unerased").with_kind(DiagnosticKind::new("erasure_overdue", Impact::ExposedData));
+            let stop = Diagnostic::degraded("stopped").with_kind(DiagnosticKind::TABLE_STOPPED);
+
+            let mut reports = vec![EndpointFault::Maintenance.mark(overdue); 20];
+            reports.extend((0..200).map(|number| fault.mark(stop.clone().with_topic(format!("t{number}")))));
+            reports.push(Diagnostic::degraded("put has been running for 9 s"));
+
+            let mut sink = at(address, Connector::new(name, CauseKind::Reported, &reports));
+            sink.kinds[220] = CauseKind::Hung;
+            sink.problems.push(Problem::from(&EndpointFault::Maintenance.mark(Diagnostic::note("compaction failed"))));
+            sink.errors.push(error_in("iceberg.catalog.warehouse"));
+            sink
+        };
+        let sinks = [
+            sink("a", "iceberg:s3://lake/a"),
+            sink("b", "iceberg:s3://lake/b"),
+            sink("c", "s3://lake"),
+            sink("d", "s3://other"),
+        ];
+
+        let problems = explain(&sinks.each_ref().map(Connector::reports));
+
+        assert_eq!(problems.len(), 2);
+        assert_eq!(problems[0].connectors, ["a", "b", "c"]);
+        assert_eq!(problems[0].headline.as_deref(), Some(headline));
+        assert!(problems[0].consequence.contains("not erased"));
+        assert_eq!(problems[0].action.len(), 1);
+        assert!(problems[0].action[0].instruction.starts_with(step), "{}", problems[0].action[0]);
+    }
+}
+
+#[test]
+fn an_outage_names_its_endpoint_in_the_headline_and_the_first_step() {
+    for (address, name) in [
+        ("postgres://db:5432/shop", "the database at db:5432"),
+        ("iceberg:https://catalog/api", "the catalog at https://catalog/api"),
+        ("iceberg:file:///data/lake", "the path /data/lake"),
+        ("sqlite:app.db", "the path app.db"),
+        ("gs://lake", "the bucket gs://lake"),
+    ] {
+        let retry = EndpointFault::Unavailable.mark(Diagnostic::degraded("poll has failed"));
+        let connector = at(address, Connector::new("x", CauseKind::Retrying, &[retry]));
+
+        let problem = explain(&[connector.reports()]).remove(0);
+
+        assert!(problem.headline.unwrap().contains(name), "{address}");
+        assert!(problem.action[0].instruction.contains(name), "{address}");
+    }
+}
+
+#[test]
+fn no_key_of_a_connector_with_data_is_proposed_for_a_change() {
+    for key in ["iceberg.catalog.warehouse", "database.dbname", "s3.bucket.name", "slot.name", "a.plugins.key"] {
+        for kind in [CauseKind::Failed, CauseKind::Retrying, CauseKind::Hung, CauseKind::Reported] {
+            let mut connector = Connector::new("x", kind, &[Diagnostic::stalled("it fails")]);
+            connector.errors.push(error_in(key));
+
+            let problems = explain(&[connector.reports()]);
+
+            assert!(commands(&problems).iter().all(|command| !command.contains("--set")), "{key} {kind:?}");
+        }
+    }
+}
+
+#[test]
+fn a_remedy_that_gives_up_data_is_only_an_alternative_whatever_its_kind() {
+    for remedy in [
+        Remedy::sql("Run", "ALTER TABLE p DETACH PARTITION t; DELETE FROM t;"),
+        Remedy::sql("Run", "DROP TABLE t"),
+        Remedy::set("Run", "copy", &[("mirror.adopt.tables", "true")]),
+        Remedy::set("Run", "copy", &[("target.accept", "a-1")]),
+    ] {
+        let stop =
+            Diagnostic::degraded("t has rows").with_kind(DiagnosticKind::TABLE_STOPPED).with_remedy(remedy.clone());
+
+        let problems = explain(&[Connector::new("copy", CauseKind::Reported, &[stop]).reports()]);
+
+        assert_eq!(commands(&problems), ["levada why copy --all"]);
+        assert_eq!(problems[0].action.len(), 1);
+        assert!(problems[0].alternatives[0][0].to_string().contains(&remedy.action.to_string()));
+    }
+}
+
+#[test]
+fn a_full_disk_is_one_problem_for_all_sources() {
+    let sources = ["a", "b"].map(|name| {
+        let full =
+            Diagnostic::note("the disk is full").with_kind(DiagnosticKind::new("disk_full", Impact::MissingData));
+        let mut source = Connector::new(name, CauseKind::NoProgress, &[Diagnostic::degraded("bytes wait for the log")]);
+        source.problems.push(Problem::from(&full));
+        source
+    });
+
+    let problems = explain(&sources.each_ref().map(Connector::reports));
+
+    assert_eq!(problems.len(), 1);
+    assert_eq!(problems[0].level, crate::v1::Level::Cause);
+    assert!(problems[0].action[0].instruction.starts_with("Enlarge the node's disk"));
 }

@@ -1,13 +1,19 @@
 //! The sentences that say in short what a problem is, and what it means for the data.
 
-use super::report::{
-    APPLICATION_LATE, APPLICATION_STOPPED, AWAITING_RESUMPTION, FILE_WAITS, LOST_HISTORY, RESTARTED, Report,
-    SKIPPED_RECORDS,
+use super::{
+    endpoint::Endpoint,
+    report::{
+        APPLICATION_LATE, APPLICATION_STOPPED, AWAITING_RESUMPTION, BUCKET_MISSING, DISK_FULL, FILE_WAITS,
+        LOST_HISTORY, RESTARTED, Report, SKIPPED_RECORDS, TARGET_MISMATCH,
+    },
 };
 use levada_connector_api::{DiagnosticKind, Impact};
 use levada_monitor::health::CauseKind;
 use levada_reconciler::Reason;
-use levada_table_sync::kinds::{NEEDS_RESYNC, NOT_CURRENT, QUERY_CHANGED, TABLE_CHANGED};
+use levada_table_sync::{
+    EndpointFault,
+    kinds::{NEEDS_RESYNC, NOT_CURRENT, QUERY_CHANGED, TABLE_CHANGED},
+};
 
 /// Some reporters name no more tables than this, and only count the others.
 const NAMED_TABLES: usize = 20;
@@ -16,17 +22,29 @@ const NAMED_TABLES: usize = 20;
 pub(super) const STUCK_REFILL: &str =
     "Its resynchronization cannot finish. Iceberg tables and the views of Parquet files keep the previous rows.";
 
+/// What an outage means if it also holds up an erasure.
+pub(super) const UNERASED_IN_OUTAGE: &str =
+    "New data is held up, and deleted values are not erased, until this is fixed.";
+
 /// `text` with a capital letter, for words that are known not to begin with a name.
 pub(super) fn capitalized(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
-/// A short sentence for a problem of these `tables`. Without one, the message of its report has to do.
-pub(super) fn headline(report: &Report<'_>, tables: &[String]) -> Option<String> {
+/// A short sentence for a problem of these `tables`, whose cause these `connectors` report. Without one, the message of its
+/// report has to do.
+pub(super) fn headline(report: &Report<'_>, connectors: &[String], tables: &[String]) -> Option<String> {
+    if report.kind_name() == DISK_FULL {
+        return Some("The node's disk is full.".to_owned());
+    }
+
     // A note often describes what could happen, which these sentences would state as a fact.
     let cause = report.cause?;
 
+    if let Some(fault) = report.outage() {
+        return Some(of_outage(report, fault, connectors));
+    }
     if report.is_halt() {
         return Some(of_halt(report, cause));
     }
@@ -42,17 +60,41 @@ pub(super) fn headline(report: &Report<'_>, tables: &[String]) -> Option<String>
     of_tables(report, &subject)
 }
 
+fn of_outage(report: &Report<'_>, fault: EndpointFault, connectors: &[String]) -> String {
+    let endpoint = report.endpoint();
+    let subject = match connectors {
+        [_, _, ..] => format!("{} connectors", connectors.len()),
+        _ => format!("connector {}", report.connector.name),
+    };
+
+    capitalized(&match (fault, endpoint) {
+        _ if report.kind_name() == BUCKET_MISSING => format!("{endpoint} does not exist."),
+        (EndpointFault::Denied, Endpoint::Bucket(..) | Endpoint::Catalog(..)) => {
+            format!("{endpoint} rejects the credentials or the requests of {subject}.")
+        }
+        (EndpointFault::Denied, _) => format!("{endpoint} denies access to {subject}."),
+        _ if connectors.len() > 1 => format!("{subject} cannot use {endpoint}."),
+        _ if report.connector.circumstances.is_source => format!("{subject} cannot read from {endpoint}."),
+        _ => format!("{subject} cannot write to {endpoint}."),
+    })
+}
+
 fn of_halt(report: &Report<'_>, cause: CauseKind) -> String {
     let name = report.connector.name;
+    let endpoint = report.endpoint();
     let circumstances = report.connector.circumstances;
 
     match cause {
         CauseKind::ClusterUnavailable => "The cluster is unavailable.".to_owned(),
         _ if report.kind_name() == AWAITING_RESUMPTION => {
-            format!("Connector {name} has lost its position in the source.")
+            format!("Connector {name} has lost its position in {endpoint}, as after a lost slot or a restore.")
         }
-        _ if circumstances.is_password_rejected => format!("The server rejects the password of connector {name}."),
-        _ if circumstances.is_access_denied => format!("Connector {name} is denied access."),
+        _ if report.kind_name() == TARGET_MISMATCH => {
+            format!("Connector {name} does not find the files that it expects in {endpoint}.")
+        }
+        _ if circumstances.is_password_rejected => {
+            capitalized(&format!("{endpoint} rejects the password of connector {name}."))
+        }
         _ if report.is_at_unreadable_record() => format!("Connector {name} cannot read a record."),
         CauseKind::Failed => format!("Connector {name} has failed."),
         CauseKind::Retrying => format!("Connector {name} keeps retrying after an error."),
@@ -87,6 +129,7 @@ pub(super) fn consequence(report: &Report<'_>) -> &'static str {
     match report.kind_name() {
         APPLICATION_LATE | APPLICATION_STOPPED => "The results of this application lack recent changes.",
         AWAITING_RESUMPTION => "The targets may differ from the source, and get no new changes.",
+        DISK_FULL => "New data is held up until there is space.",
         FILE_WAITS => "The rows of this file wait for your decision.",
         LOST_HISTORY => "This affects only the history, and not the current rows.",
         RESTARTED => "New data may be delayed.",

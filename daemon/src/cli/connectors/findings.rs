@@ -1,5 +1,6 @@
 //! Shows the findings of connectors that were just applied, and dismisses findings.
 
+use super::overview_of;
 use crate::cli::{
     CliError, complete,
     output::{clean, say},
@@ -41,6 +42,8 @@ pub(super) async fn dismiss(rest: &Rest, DismissArgs { name, ids, undo }: &Dismi
 pub(super) async fn warn(rest: &Rest, names: Vec<&str>) {
     let response = rest.get(&["v1", "connectors"]).await.unwrap_or_default();
     for ConnectorSummary { name, problems, .. } in decode::<Vec<_>>(&response).unwrap_or_default() {
+        let problems = if names.contains(&name.as_str()) { still_valid(rest, &name, problems).await } else { problems };
+
         for Problem { diagnostic, .. } in problems.iter().filter(|problem| needs_attention(&problem.diagnostic)) {
             if diagnostic.occurrence.iter().chain([&name]).any(|related| names.contains(&related.as_str())) {
                 let owner = if names == [name.as_str()] { String::new() } else { format!("{name}: ") };
@@ -48,6 +51,21 @@ pub(super) async fn warn(rest: &Rest, names: Vec<&str>) {
             }
         }
     }
+}
+
+/// Leaves out the reports of tasks that still have an earlier configuration. They would advise the change that was just made.
+async fn still_valid(rest: &Rest, name: &str, problems: Vec<Problem>) -> Vec<Problem> {
+    let is_of_task = |problem: &Problem| problem.diagnostic.task.is_some();
+    if !problems.iter().any(is_of_task) {
+        return problems;
+    }
+
+    // The tasks may have restarted since the list was read, so both facts must come from one response.
+    let Ok(mut found) = overview_of(rest, name).await else { return problems };
+    if found.is_outdated {
+        found.problems.retain(|problem| !is_of_task(problem));
+    }
+    found.problems
 }
 
 /// A node writes the commands that earlier CLIs accept too, with a number in place of `--max-deletes all`.

@@ -23,7 +23,7 @@ pub(super) async fn check(
         } else if found.state == TargetState::Started {
             sources.push(name);
             if waiting.wait && changed.iter().any(|(other, _)| other == name) {
-                seconds = waiting.timeout;
+                seconds = waiting.timeout_ms.div_ceil(1000);
             }
         }
     }

@@ -1,7 +1,11 @@
 //! `--wait`: polls until a connector reaches the requested state.
 
 use super::{Overview, overview::progress_text, overview_of};
-use crate::cli::{CliError, output::say, remote::Rest};
+use crate::cli::{
+    CliError, duration,
+    output::{say, units},
+    remote::Rest,
+};
 use clap::Args;
 use levada_connect::{guesses, store::TargetState, topic_claims::TOPIC_TAKEN};
 use levada_connector_api::{Action, Activity};
@@ -11,6 +15,7 @@ use levada_env::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const MAX_WAIT: Duration = Duration::from_secs(365 * 86_400);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The number of consecutive polls that must see the connector running, because a task may fail at its first
@@ -32,8 +37,8 @@ pub(crate) struct Waiting {
     pub wait: bool,
 
     /// Maximum time to wait for each connector
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    pub timeout: u64,
+    #[arg(long = "timeout", value_name = "DURATION", default_value = "60s", value_parser = duration::any_ms)]
+    pub timeout_ms: u64,
 
     /// The connectors that were just changed or deleted, and may be about to free the topics of tables.
     #[arg(skip)]
@@ -78,7 +83,7 @@ enum Poll {
 /// Waits for the connector, and reports each change. The wait also covers an initial snapshot, but a snapshot that
 /// outlasts the timeout is not a failure.
 pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waiting: &Waiting) -> Result<(), CliError> {
-    let end = Instant::now() + Duration::from_secs(waiting.timeout.min(86_400));
+    let end = Instant::now() + Duration::from_millis(waiting.timeout_ms).min(MAX_WAIT);
     let (mut reported, mut reported_at, mut seen, mut failed) = (String::new(), Instant::now(), 0, 0);
     let mut has_reported = false;
     loop {
@@ -131,8 +136,8 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
             _ => {}
         }
         if is_last_poll {
-            let limit = waiting.timeout;
-            return Err(CliError::runtime(format!("timed out after {limit} s (--timeout); the operation continues")));
+            let limit = units::duration(waiting.timeout_ms);
+            return Err(CliError::runtime(format!("timed out after {limit} (--timeout); the operation continues")));
         }
         time::sleep(POLL_INTERVAL).await;
     }

@@ -20,7 +20,7 @@ pub(in crate::cli) struct Options {
     #[arg(long = "mask-column-regex", value_name = "REGEX")]
     mask_columns: Vec<String>,
     /// Verify the copy on a schedule, such as 30m, 12h or 7d, or `never`
-    #[arg(long, value_name = "INTERVAL", value_parser = interval_ms)]
+    #[arg(long, value_name = "DURATION", value_parser = interval_ms)]
     verify_interval: Option<u64>,
     /// Apply whole transactions, which is the default for a new SQL target, or let each table advance on its own
     #[arg(long, value_name = "MODE", value_parser = ["transaction", "table"])]

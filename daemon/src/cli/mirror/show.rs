@@ -54,7 +54,7 @@ fn facts(mirror: &Mirror, settings: MirrorSettings) -> Vec<String> {
     tables::facts([
         ("Source", Some(mirror.source.clone())),
         ("Target", Some(mirror.target.clone())),
-        ("Tables", Some(states(&mirror.tables))),
+        ("Tables", Some(states(&mirror.tables, 1))),
         ("Consistency", settings.consistency),
         ("In step", in_step(mirror)),
         ("WAL in the slot", mirror.slot_bytes.map(|bytes| units::bytes(bytes as i64))),

@@ -29,7 +29,7 @@ pub(super) async fn list(rest: &Rest) -> Result<Output, CliError> {
         table.row([
             pipeline.name.as_str().into(),
             Cell::state(&pipeline.health),
-            states(&pipeline.tables).into(),
+            states(&pipeline.tables, pipeline.sinks.len()).into(),
             number(pipeline.lag),
             pipeline.source.as_ref().map_or("-", address).into(),
             targets.join(", ").into(),
@@ -51,7 +51,7 @@ pub(super) async fn one(rest: &Rest, name: &str, options: &ShowArgs) -> Result<O
     lines.extend(pipeline.sinks.iter().map(|sink| labelled("Sink", &described(sink))));
     lines.extend(pipeline.applications.iter().map(|application| labelled("Application", &application.to_string())));
     lines.extend(tables::facts([
-        ("Tables", Some(states(&pipeline.tables))),
+        ("Tables", Some(states(&pipeline.tables, pipeline.sinks.len()))),
         ("WAL in the slot", pipeline.slot_bytes.map(|bytes| units::bytes(bytes as i64))),
     ]));
 

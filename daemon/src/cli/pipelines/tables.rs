@@ -38,12 +38,18 @@ pub(in crate::cli) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Option
     facts.into_iter().filter_map(line).collect()
 }
 
-/// The number of tables in each state, such as `1 stopped, 59 streaming`.
-pub(in crate::cli) fn states(tables: &[TableStatus]) -> String {
+/// The number of tables in each state, such as `1 stopped in lake, 59 streaming`. A stop names its sinks unless it concerns
+/// all of them.
+pub(in crate::cli) fn states(tables: &[TableStatus], sink_count: usize) -> String {
     let mut counts = BTreeMap::<_, usize>::new();
-    for table in tables {
-        *counts.entry((table.standing.urgency(), table.standing.state_name())).or_default() += 1;
+    for TableStatus { standing, stopped_in, .. } in tables {
+        let mut name = standing.state_name().to_owned();
+        if standing.flow == Flow::Stopped && (1..sink_count).contains(&stopped_in.len()) {
+            name = format!("{name} in {}", stopped_in.join(" and "));
+        }
+        *counts.entry((standing.urgency(), name)).or_default() += 1;
     }
+
     counts.iter().map(|((_, name), count)| format!("{count} {name}")).collect::<Vec<_>>().join(", ")
 }
 
@@ -88,4 +94,19 @@ fn rows(tables: &[TableStatus]) -> Table {
         ]);
     }
     rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_rest::v1::{Reason, TableStanding};
+
+    #[test]
+    fn a_stop_names_its_sink_unless_all_sinks_have_it() {
+        let standing = TableStanding::of([Reason::Halted], None);
+        let tables = [TableStatus { standing, stopped_in: vec!["lake".to_owned()], ..TableStatus::default() }];
+
+        assert_eq!(states(&tables, 2), "1 stopped in lake");
+        assert_eq!(states(&tables, 1), "1 stopped");
+    }
 }

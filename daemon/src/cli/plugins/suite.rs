@@ -1,7 +1,7 @@
 //! Connects the conformance suite of `connector-api` to a plugin's process and to the user's shell commands. Like that
 //! suite, it panics when a check fails. Each function returns notes on what it has covered.
 
-use crate::cli::CliError;
+use crate::cli::{CliError, duration};
 use clap::Args;
 use levada_connect::plugin::{Code, Component, Factory, Plugin};
 use levada_connector_api::{
@@ -47,11 +47,11 @@ pub(in crate::cli) struct SuiteArgs {
     ignored: Vec<String>,
 
     /// For a source: the time without a record after which its input counts as read
-    #[arg(long, value_name = "MS", default_value_t = 500)]
+    #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = duration::named_ms)]
     idle_ms: u64,
 
     /// For a source: how long to wait for a record that must come
-    #[arg(long, value_name = "MS", default_value_t = 10_000)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration::named_ms)]
     wait_ms: u64,
 
     /// For a sink: a shell command that prints what the sink has written, in any text format

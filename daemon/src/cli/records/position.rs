@@ -1,6 +1,6 @@
 //! Positions in partitions, as users specify them.
 
-use crate::cli::{CliError, remote::Kafka};
+use crate::cli::{CliError, duration, remote::Kafka};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use levada_client::{
     ReaderOptions,
@@ -43,18 +43,11 @@ impl FromStr for Position {
             return millis.parse().map(Self::Time).map_err(|_| wrong());
         }
         if let Some(back) = text.strip_prefix('-') {
-            let (count, unit) = back.split_at(back.find(|c: char| !c.is_ascii_digit()).unwrap_or(back.len()));
-            let count: i64 = count.parse().map_err(|_| wrong())?;
-            let unit = match unit {
-                "" => return Ok(Self::Last(count)),
-                "ms" => 1,
-                "s" => 1000,
-                "m" => 60_000,
-                "h" => 3_600_000,
-                "d" => 86_400_000,
-                _ => return Err(wrong()),
-            };
-            return count.checked_mul(unit).map(Self::Ago).ok_or_else(wrong);
+            if back.bytes().all(|byte| byte.is_ascii_digit()) {
+                return back.parse().map(Self::Last).map_err(|_| wrong());
+            }
+            let millis = duration::any_ms(back).ok().and_then(|millis| millis.try_into().ok());
+            return millis.map(Self::Ago).ok_or_else(wrong);
         }
         if text.bytes().all(|byte| byte.is_ascii_digit()) {
             return text.parse().map(Self::Offset).map_err(|_| wrong());
@@ -193,6 +186,7 @@ mod tests {
             ("17", Position::Offset(17)),
             ("-5", Position::Last(5)),
             ("-2h", Position::Ago(7_200_000)),
+            ("-1h30m", Position::Ago(5_400_000)),
             ("@1797915672393", Position::Time(1_797_915_672_393)),
             ("2026-12-22T05:00:00Z", Position::Time(1_797_915_600_000)),
             ("2026-12-22T06:00+01:00", Position::Time(1_797_915_600_000)),
@@ -202,7 +196,7 @@ mod tests {
         for (text, wanted) in cases {
             assert_eq!(text.parse(), Ok(wanted), "{text}");
         }
-        for wrong in ["", "yesterday", "-x", "-5w", "@x", "99999999999999999999"] {
+        for wrong in ["", "yesterday", "-x", "-5y", "@x", "99999999999999999999"] {
             assert!(wrong.parse::<Position>().is_err(), "{wrong}");
         }
     }

@@ -13,16 +13,13 @@ use crate::{
         requests::Changes,
         unrecoverable,
     },
-    task::{MIN_OVERLAP, MIN_RETRY_DELAY, Stage, TaskFailure, TaskMetrics},
+    task::{MIN_OVERLAP, MIN_RETRY_DELAY, Stage, TARGET_CHECK, TaskFailure, TaskMetrics},
 };
 use levada_bus::PartitionRecords;
 use levada_connector_api::{ConnectorError, ErrorKind, Preset, TopicPartition, extension::Extension};
 use levada_env::Instant;
 use levada_table_sync::{CheckTarget, target::stops::CheckTable};
 use std::time::Duration;
-
-/// The name of [`CheckTarget`] in the health.
-const TARGET_CHECK: &str = "the check of the target";
 
 /// The schedule of a task that wants empty puts.
 pub(super) struct IdlePuts {
@@ -255,6 +252,7 @@ impl Runner {
                 self.waiting.push_front(rest);
             }
             (self.retry_at, has_tried) = (None, true);
+            self.shared.set_expected_put(self.put_limit.expected(batch.records.len()));
             let is_expensive = self.last_put.min(self.last_conversion) >= MIN_OVERLAP;
             if !self.commit_start(&batch)? {
                 self.retry_after(batch, Duration::from_millis(300));

@@ -19,7 +19,10 @@ use levada_connect::{
 };
 use levada_connector_api::{Diagnostic, Rejection, Severity};
 use levada_reconciler::{Feed, Report};
-use levada_table_sync::consistency::{Moment, NoMoment};
+use levada_table_sync::{
+    consistency::{Moment, NoMoment},
+    setup::url::for_display,
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 impl Monitor {
@@ -89,6 +92,11 @@ impl Monitor {
     pub fn circumstances(&self, name: &str, status: Option<&ConnectorStatus>) -> Circumstances {
         let Some(status) = status else { return Circumstances::default() };
         let is_sink = status.kind == "sink";
+        let view = self.view();
+
+        let store_url = guesses::STORE_URL_KEYS.into_iter().find_map(|key| view.setting(name, key));
+        let is_unused =
+            if is_sink { view.polled_sinks.read().get(name) == Some(&false) } else { !view.has_worked(name) };
 
         Circumstances {
             is_source: status.kind == "source",
@@ -98,6 +106,9 @@ impl Monitor {
             is_password_rejected: recovery::has_rejection(status, Rejection::Password),
             is_access_denied: recovery::has_rejection(status, Rejection::Access),
             unreadable_records: recovery::unreadable_records(status),
+            address: self.profiles.get(name).and_then(|profile| profile.summary.address.clone()),
+            store_url: store_url.map(|url| for_display(url.trim())).filter(|url| !url.is_empty()),
+            is_unused,
         }
     }
 

@@ -2,6 +2,7 @@
 //! or into notes if only one worker may ask.
 
 pub(super) mod advice;
+pub(super) mod deleted_topics;
 pub(super) mod local_paths;
 pub(crate) mod pipeline_checks;
 pub(super) mod profiling;

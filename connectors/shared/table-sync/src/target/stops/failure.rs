@@ -1,5 +1,6 @@
 //! What a sink says about a table that has failed.
 
+use crate::EndpointFault;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +45,8 @@ pub struct TableFailure {
     pub blocked_ms: u64,
     /// The interval at which the sink commits its working tables, if it has one. The back-off does not exceed it.
     pub commit_interval_ms: Option<u64>,
+    /// Set if the error is known to come from the target as a whole.
+    pub fault: Option<EndpointFault>,
 }
 
 impl TableFailure {
@@ -56,6 +59,7 @@ impl TableFailure {
             remedies: Vec::new(),
             blocked_ms: 0,
             commit_interval_ms: None,
+            fault: None,
         }
     }
 
@@ -64,11 +68,15 @@ impl TableFailure {
         let stopped = |subject: &str| Diagnostic::degraded(format!("{subject} has stopped{place}: {}", self.message));
         let of_topic = |topic: &str| stopped(&format!("the table of topic {topic}")).with_topic(topic);
 
-        let report = match table {
+        let mut report = match table {
             TableId::Partition(partition) => of_topic(&partition.topic),
             TableId::Topic(topic) => of_topic(topic),
             TableId::Name(name) => stopped("a table").with_table(name.as_str()),
         };
+        if let Some(fault) = self.fault {
+            report = fault.mark(report);
+        }
+
         self.remedies.iter().cloned().fold(report.with_kind(DiagnosticKind::TABLE_STOPPED), Diagnostic::with_remedy)
     }
 }
