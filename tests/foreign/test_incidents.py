@@ -137,6 +137,19 @@ def test_a_connector_is_not_healthy_between_failed_restarts(daemons: Any, pg: po
     shop.expect_equal_data()
 
 
+@pytest.mark.slow
+def test_a_source_is_healthy_once_its_idle_database_is_back(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    shop = Shop(daemons(), pg)
+    shop.start(has_warehouse=False)
+    pg.stop()
+    expect_health(shop.worker, "shop", "STALLED")
+    assert f"the database at 127.0.0.1:{pg.port}" in problems(shop)[0]["headline"]
+
+    pg.start()
+    levada.wait_for(lambda: pg.sql("SELECT active FROM pg_replication_slots") == "t", 90, "the source streams")
+    levada.wait_for(lambda: health(shop.worker, "shop")["health"] == "HEALTHY", 6, lambda: shop.run("why"))
+
+
 def test_a_column_that_is_renamed_out_of_a_sinks_selection_is_reported(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     shop = Shop(daemons(), pg)
     shop.start()

@@ -5,6 +5,7 @@ import math
 import re
 import subprocess
 import threading
+import time
 import types
 
 import pytest
@@ -118,6 +119,25 @@ def test_traffic_errors_and_lag_are_counted_exactly(daemons):
     assert page.values("levada_metrics_omitted_series") == [0]
     families = dict(re.findall(r"^# TYPE (\w+) (\w+)$", page.text, re.MULTILINE))
     assert families.items() <= {name: kind for name, (kind, _) in declared().items()}.items()
+
+
+def test_a_deleted_topic_leaves_no_series(daemons, scratch):
+    node = daemons()
+    worker = connect.Connect(node.rest_url)
+    (scratch / "lines").write_text("one\n")
+    assert worker.create("in", connect.file_source(scratch / "lines", "doomed")).status == 201
+    assert worker.create("out", connect.file_sink(scratch / "copy", "doomed")).status == 201
+
+    def series():
+        return [(name, labels) for name, labels, _ in Page(node.rest_url).samples if labels.get("topic") == "doomed"]
+
+    levada.wait_for(lambda: len(Page(node.rest_url).values("levada_connect_task_topic_records_total")) == 2, 60, "both tasks count")
+    # The worker must have listed the topic once.
+    time.sleep(7)
+    admin = AdminClient({"bootstrap.servers": node.bootstrap})
+    admin.delete_topics(["doomed"])["doomed"].result(60)
+
+    levada.wait_for(lambda: not series(), 60, lambda: str(series()))
 
 
 def test_settings_bound_the_series_per_partition_and_task(daemons, scratch):

@@ -221,7 +221,8 @@ def test_an_unrelated_version_waits_for_the_choice(daemons: Any, store: Any, buc
     pipe.expect([(1, 1), (2, 2), (4, 4)])
     assert f"levada connectors config in --set file.on.change={choice}" in json.dumps(pipe.expect_kinds("in", "DEGRADED", "file_waits"))
 
-    cli(pipe.daemon, "connectors", "config", "in", "--set", f"file.on.change={choice}")
+    saved = cli(pipe.daemon, "connectors", "config", "in", "--set", f"file.on.change={choice}")
+    assert "levada connectors config" not in saved.stderr
     pipe.expect([(3, 3), (4, 4), *([(1, 1), (2, 2)] if choice == "add" else [])])
     pipe.expect_kinds("in", "HEALTHY")
 

@@ -106,6 +106,17 @@ fn slow_requests_end_on_timeout_and_on_stop() {
 }
 
 #[test]
+fn a_long_put_reports_the_records_that_a_slow_server_has_accepted() {
+    let server = Server::start(|_, _| Reply::new(200, "").after(Duration::from_millis(300)));
+    let mut run = run_to(CONFLUENT, &server, &[("max.in.flight", "1")]);
+
+    put(&mut run, &texts(["a", "b"])).unwrap();
+
+    let rows = run.context.progress().and_then(|progress| progress.rows).unwrap();
+    assert_eq!((rows.done, rows.total), (1, None));
+}
+
+#[test]
 fn what_a_stopping_task_leaves_unsent_does_not_count_as_put() {
     for in_flight in ["1", "4"] {
         let server = Server::start(|_, _| Reply::new(200, "").after(Duration::from_millis(300)));
