@@ -14,8 +14,8 @@ use super::{
 };
 use futures_util::future::join_all;
 use levada_connector_api::{
-    Committed, Config, ConnectorError, ErrorKind, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
-    extension::Response,
+    Committed, Config, ConnectorError, Done, ErrorKind, Progress, Result, SinkRecord, SinkTask, SinkTaskContext,
+    TopicPartition, extension::Response,
 };
 use levada_connector_support::serve_target_check;
 use std::{
@@ -48,6 +48,8 @@ struct Running {
     has_had_records: bool,
     /// The topics that its records will have. `None` if a transform may change them.
     topics: Option<Vec<Arc<str>>>,
+    /// The accepted records at the last report of progress.
+    reported: Cell<u64>,
 }
 
 impl HttpSinkTask {
@@ -81,6 +83,7 @@ impl SinkTask for HttpSinkTask {
             plan: None,
             has_had_records: false,
             topics: (!has_transforms).then(Vec::new),
+            reported: Cell::new(0),
         });
         Ok(())
     }
@@ -249,10 +252,19 @@ impl Running {
                             return Err(ConnectorError::cancelled());
                         }
                     }
-                    Err(_) => {}
+                    Err(_) => self.report_progress(),
                 }
             }
         })
+    }
+
+    /// Shows the worker that a long `put` has not stalled.
+    fn report_progress(&self) {
+        let done = self.sender.accepted.get();
+        if self.reported.replace(done) != done {
+            let rows = Some(Done { done, total: None });
+            self.context.set_progress(Progress { phase: "sending".to_owned(), rows, ..Progress::default() });
+        }
     }
 
     /// Handles a bad record as configured.
