@@ -1,23 +1,17 @@
 //! Computes the delay that a response's headers request before the next request. Pure.
 
-use jiff::Timestamp;
 use levada_http::{HttpResponse, wait_of};
-use reqwest::header::{HeaderMap, RETRY_AFTER};
+use reqwest::header::HeaderMap;
 use std::time::{Duration, SystemTime};
 
-/// The maximum delay that a server can request.
-const MAX_WAIT: Duration = Duration::from_secs(3600);
 /// The delay after a rate limit that names none, as GitHub requires it.
 const UNSTATED_WAIT: Duration = Duration::from_secs(60);
-/// Numbers from this value on are timestamps in seconds since 1970, not delays.
-const POINT_IN_TIME: u64 = 1_000_000_000;
 
 /// The delay of `Retry-After`, or the time until an exhausted rate limit resets, from `X-RateLimit-*`, `RateLimit-*` or
 /// the IETF draft's `RateLimit` header.
 pub(super) fn requested_wait(response: &HttpResponse, now: SystemTime) -> Option<Duration> {
-    let retry_after = response.headers.get(RETRY_AFTER).and_then(|value| until(value.to_str().ok()?, now));
-    let wait = retry_after.or_else(|| limited(&response.headers, now));
-    wait.or_else(|| names_limit(response).then_some(UNSTATED_WAIT)).map(|wait| wait.min(MAX_WAIT))
+    let wait = response.retry_after(now).or_else(|| limited(&response.headers, now));
+    wait.or_else(|| names_limit(response).then_some(UNSTATED_WAIT))
 }
 
 /// GitHub's secondary limits may differ from a missing permission only in the body.
@@ -30,36 +24,18 @@ fn limited(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     for prefix in ["x-ratelimit-", "x-rate-limit-", "ratelimit-"] {
         if text(&format!("{prefix}remaining")).is_some_and(is_zero) {
             // A delay is preferred, because it does not depend on the two clocks.
-            return ["reset-after", "reset"].iter().find_map(|name| until(text(&format!("{prefix}{name}"))?, now));
+            return ["reset-after", "reset"].iter().find_map(|name| wait_of(text(&format!("{prefix}{name}"))?, now));
         }
     }
     // RateLimit: "default";r=0;t=30, or in older drafts: limit=100, remaining=0, reset=30.
     let parts: Vec<_> = text("ratelimit")?.split([';', ',']).filter_map(|part| part.trim().split_once('=')).collect();
     let value = |names: [&str; 2]| parts.iter().find(|(name, _)| names.contains(name)).map(|(_, value)| value.trim());
-    if is_zero(value(["r", "remaining"])?) { until(value(["t", "reset"])?, now) } else { None }
+    if is_zero(value(["r", "remaining"])?) { wait_of(value(["t", "reset"])?, now) } else { None }
 }
 
 /// A negative count is not zero: gateways send -1 while they enforce no limit.
 fn is_zero(count: &str) -> bool {
     count.trim().parse::<f64>().is_ok_and(|count| (0.0..1.0).contains(&count))
-}
-
-/// Parses a delay in seconds, or a time: as a number since 1970, an HTTP date or in ISO 8601.
-fn until(text: &str, now: SystemTime) -> Option<Duration> {
-    if let Ok(at) = text.trim().parse::<Timestamp>() {
-        let since_epoch = Duration::from_millis(u64::try_from(at.as_millisecond()).unwrap_or(0));
-        return Some((SystemTime::UNIX_EPOCH + since_epoch).duration_since(now).unwrap_or_default());
-    }
-
-    let wait = wait_of(text, now)?;
-    if wait.as_secs() < POINT_IN_TIME {
-        return Some(wait);
-    }
-
-    let is_millis = wait.as_secs() >= POINT_IN_TIME * 1000;
-    let since_epoch = if is_millis { wait / 1000 } else { wait };
-    let at = SystemTime::UNIX_EPOCH + since_epoch.min(Duration::from_secs(POINT_IN_TIME * 10));
-    Some(at.duration_since(now).unwrap_or_default())
 }
 
 #[cfg(test)]

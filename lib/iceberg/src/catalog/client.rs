@@ -18,11 +18,11 @@ use std::{
     fmt,
     hash::{BuildHasher, RandomState},
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         mpsc::{self, RecvTimeoutError},
     },
     thread,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 use tokio::runtime::Runtime;
 
@@ -108,6 +108,8 @@ pub(super) struct CatalogClient {
     classify: Classify,
     runtime: Option<Runtime>,
     observer: Arc<dyn Observer + Send + Sync>,
+    /// The end of the delay that the catalog has last requested with `Retry-After`. It applies to all requests.
+    not_before: Mutex<Instant>,
 }
 
 impl fmt::Debug for CatalogClient {
@@ -142,7 +144,18 @@ impl CatalogClient {
         let runtime = runtime.map_err(|cause| {
             CatalogError::Unavailable(format!("the catalog client can't start its thread: {cause}"))
         })?;
-        Ok(Self { http, authenticator, signer, google, key_group, classify, runtime: Some(runtime), observer })
+        let not_before = Mutex::new(Instant::now());
+        Ok(Self {
+            http,
+            authenticator,
+            signer,
+            google,
+            key_group,
+            classify,
+            runtime: Some(runtime),
+            observer,
+            not_before,
+        })
     }
 
     /// Returns the body of a successful response. Unless the catalog throttles it, only a read is retried.
@@ -167,12 +180,12 @@ impl CatalogClient {
         started: Instant,
     ) -> Result<Bytes, CatalogError> {
         let mut retries = 0;
-        let mut response = self.authenticated_exchange(request, headers)?;
+        let mut response = self.exchange_when_allowed(request, headers, started)?;
         while self.is_throttled(&response) && started.elapsed() < THROTTLED_FOR && !self.observer.cancelled() {
             let random = f64::from(RandomState::new().hash_one(retries) as u32) / f64::from(u32::MAX);
             thread::sleep(THROTTLED_BACKOFF.delay_with_equal_jitter(retries, random));
             retries += 1;
-            response = self.authenticated_exchange(request, headers)?;
+            response = self.exchange_when_allowed(request, headers, started)?;
         }
 
         if !response.status.is_success() {
@@ -185,6 +198,39 @@ impl CatalogClient {
             )));
         }
         Ok(response.body)
+    }
+
+    /// Waits out `Retry-After`. If that would take too long, the request fails unsent, and the sink retries it later.
+    fn exchange_when_allowed(
+        &self,
+        request: &Request<'_>,
+        headers: &HeaderMap,
+        started: Instant,
+    ) -> Result<HttpResponse, CatalogError> {
+        let not_before = || self.not_before.lock().unwrap_or_else(PoisonError::into_inner);
+
+        loop {
+            let wait = not_before().saturating_duration_since(Instant::now());
+            if wait.is_zero() {
+                break;
+            }
+            if started.elapsed() + wait > THROTTLED_FOR || self.observer.cancelled() {
+                return Err(CatalogError::Unavailable(format!(
+                    "{} is postponed: the catalog has requested a pause, which lasts {} s more",
+                    request.operation,
+                    wait.as_secs() + 1
+                )));
+            }
+            thread::sleep(wait.min(CHECK_INTERVAL));
+        }
+
+        let response = self.authenticated_exchange(request, headers)?;
+        if !response.status.is_success()
+            && let Some(wait) = response.retry_after(SystemTime::now())
+        {
+            *not_before() = Instant::now() + wait;
+        }
+        Ok(response)
     }
 
     /// Whether the catalog has declined a request for now, so that even a commit has had no effect.
@@ -315,6 +361,63 @@ impl Drop for CatalogClient {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_http::{Redirects, TlsSettings};
+    use std::{
+        io::{BufRead, BufReader, Write},
+        net::TcpListener,
+    };
+
+    /// A catalog that requests this pause in its first response, and accepts a second request only after it.
+    fn throttling_catalog(seconds: u64) -> Url {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap()).parse().unwrap();
+
+        thread::spawn(move || {
+            let mut first: Option<Instant> = None;
+            for mut stream in listener.incoming().flatten().take(2) {
+                BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+
+                let status = match first.replace(Instant::now()) {
+                    None => 429,
+                    Some(at) if at.elapsed().as_secs() < seconds => 403,
+                    Some(_) => 200,
+                };
+                let headers = format!("retry-after: {seconds}\r\nconnection: close\r\ncontent-length: 0");
+                write!(stream, "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n").unwrap();
+            }
+        });
+        url
+    }
+
+    #[test]
+    fn no_request_is_sent_before_retry_after_has_passed() {
+        let classify: Classify = |_, _, response| match response.status.as_u16() {
+            429 => CatalogError::Unavailable("throttled".to_owned()),
+            _ => CatalogError::Config("too early".to_owned()),
+        };
+        let settings = ClientSettings {
+            connect_timeout: THROTTLED_FOR,
+            request_timeout: THROTTLED_FOR,
+            proxy: None,
+            tls: TlsSettings::default(),
+            auth: Auth::None,
+            redirects: Redirects::None,
+        };
+        let client = CatalogClient::new(&settings, None, None, classify, Arc::new(())).unwrap();
+        let get = |url: &Url| client.send(&Request::get("loading", url.clone()), &HeaderMap::new());
+
+        get(&throttling_catalog(1)).unwrap();
+
+        let url = throttling_catalog(600);
+        for _ in 0..2 {
+            assert!(matches!(get(&url), Err(CatalogError::Unavailable(text)) if text.contains("postponed")));
         }
     }
 }
