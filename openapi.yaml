@@ -2836,7 +2836,7 @@ paths:
                       properties:
                         kind:
                           description: Later releases may add kinds
-                          enum: [no_quorum, starting, offline_partitions, under_min_isr, disk, lost_records, tiered_storage, restored, checkpoint, offline_nodes, under_replicated, rack]
+                          enum: [no_quorum, starting, offline_partitions, under_min_isr, disk, lost_records, tiered_storage, restored, disk_filling, checkpoint, offline_nodes, under_replicated, rack]
                         critical: {type: boolean, description: whether clients are affected now}
                         message: {type: string}
                         advice: {type: string}
@@ -2857,6 +2857,53 @@ paths:
                           description: By topic, the partitions that would reject acks=all
                           type: object
                           additionalProperties: {type: array, items: {type: integer}}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Denied"}
+        default: {$ref: "#/components/responses/OtherError"}
+  /v1/alerts:
+    get:
+      operationId: getAlertStatus
+      summary: Whether alerts are set up, and whether they arrive
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [enabled, heartbeat, last_delivered_ms, failure]
+                properties:
+                  enabled: {type: boolean, description: whether a worker of the group has worker.alerts.url}
+                  heartbeat: {type: boolean, description: whether this worker has worker.alerts.heartbeat.url}
+                  last_delivered_ms: {type: [integer, "null"], description: when the receiver last accepted a message}
+                  failure:
+                    type: [object, "null"]
+                    description: set while the receiver keeps failing
+                    required: [since_ms, error]
+                    properties:
+                      since_ms: {type: integer}
+                      error: {type: string}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Denied"}
+        default: {$ref: "#/components/responses/OtherError"}
+  /v1/alerts/test:
+    post:
+      operationId: testAlerts
+      summary: Send one message to this worker's receiver of alerts
+      description: The status is 400 if the worker has none.
+      responses:
+        "200":
+          x-not-provoked: needs a receiver
+          description: The outcome, also if the message has not arrived
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [delivered, response]
+                properties:
+                  delivered: {type: boolean}
+                  response: {type: string, description: "the receiver's response, or why there is none"}
+        "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Denied"}
         default: {$ref: "#/components/responses/OtherError"}

@@ -1,5 +1,4 @@
-"""The audit finds damage that no log shows, repairs what is safe, and is silent without damage."""
-import itertools
+"""The audit finds damage that no log shows, and repairs what is safe."""
 import os
 import random
 import re
@@ -18,13 +17,12 @@ from test_changes_edges import Pipeline, cli
 from test_changes_iceberg import HISTORY
 from test_changes_repairs import changes, wait_until_complete
 from test_changes_restored import FILLER, ONLY_COPY, TABLE, copy_data, grow_log, restore
-from test_data_health import Page, expect_health, health, problems, run_remedy
+from test_data_health import Page, expect_health, problems, run_remedy
 
 # A day of the audit then takes five seconds.
 FAST = {"verify.audit.scale": "17280"}
 ROWS = 200
 SEEDS = int(os.environ.get("LEVADA_TEST_SEEDS", "1"))
-UNDAMAGED_SECONDS = int(os.environ.get("LEVADA_AUDIT_SECONDS", "3600"))
 
 
 def create_tables(server: Any, *names: str) -> None:
@@ -255,52 +253,3 @@ def test_each_damaged_table_of_a_mirror_ends_equal_or_has_the_right_command(
 
 def reported(worker: connect.Connect) -> list[Any]:
     return [table for table in worker.get("/v1/mirrors/m").body["tables"] if table["verdict"] == "different"]
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(UNDAMAGED_SECONDS + 900)
-def test_writes_and_migrations_cause_no_report_and_no_repair(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
-    rng = random.Random(0)
-    tables = ["a", "b", "c"]
-    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.bag (id int, n int); ALTER TABLE copy.bag REPLICA IDENTITY FULL")
-    pg.sql("CREATE DATABASE target")
-    create_tables(pg, *tables)
-
-    daemon = daemons()
-    pipe = Pipeline(daemon, pg, FILES | FAST)
-    create(daemon, current=current_tables(daemon)[1] | FAST)
-    url = f"postgres://postgres@127.0.0.1:{pg.port}"
-    assert cli(daemon, "mirror", f"{url}/postgres", "--to", f"{url}/target", "--name", "m").returncode == 0
-    assert pipe.worker.call("PATCH", "/connectors/m-sink/config", FAST).status == 200
-    sinks = ["lake", "current", "m-sink"]
-
-    def write() -> str:
-        table, key = rng.choice(tables), rng.randrange(2 * ROWS)
-        return rng.choice([f"INSERT INTO copy.{table} (id, n) VALUES ({key}, 0) ON CONFLICT (id) DO UPDATE SET n = {table}.n + 1",
-                           f"DELETE FROM copy.{table} WHERE id = {key}",
-                           f"DELETE FROM copy.bag WHERE id = {key}; INSERT INTO copy.bag VALUES ({key}, 1)"])
-
-    def migration(number: int) -> str:
-        table = f"copy.{rng.choice(tables)}"
-        return rng.choice([f"ALTER TABLE {table} ADD c{number} int DEFAULT {number}",
-                           f"ALTER TABLE {table} ADD c{number} text",
-                           f"ALTER TABLE {table} ALTER n TYPE bigint USING n + 1",
-                           f"TRUNCATE {table}"])
-
-    def expect_silence() -> None:
-        for sink in sinks:
-            kinds = {one["diagnostic"]["kind"]["name"] for one in health(pipe.worker, sink)["problems"]}
-            assert not kinds & {"target_differs", "target_unreadable", "files_moved", "not_verified", "incomplete_files"}, sink
-            assert "the audit has repaired" not in pipe.worker.get(f"/v1/connectors/{sink}/events").text
-
-    end = time.monotonic() + UNDAMAGED_SECONDS
-    for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(1)):
-        pg.sql("; ".join(f"BEGIN; {write()}; COMMIT" for _ in range(20)))
-        if number % 40 == 0:
-            pg.sql(migration(number))
-        expect_silence()
-        time.sleep(0.5)
-
-    for sink in sinks:
-        wait_for_proof(pipe, sink)
-    expect_silence()

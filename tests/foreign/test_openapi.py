@@ -105,6 +105,8 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert worker.call("POST", "/v1/plugins/reload").status == 200
     assert worker.get("/v1/backups").status == worker.call("POST", "/v1/backups").status == 400
     assert worker.call("POST", "/v1/backups/resume").body == []
+    assert not worker.get("/v1/alerts").body["enabled"]
+    assert worker.call("POST", "/v1/alerts/test").status == 400
     assert worker.call("POST", "/v1/preview", {"config": config, "input": [{"value": "one"}]}).status == 200
     assert worker.call("POST", "/v1/preview", {"config": config, "limit": 0}).status == 400
     assert worker.call("POST", "/v1/drafts/describe", config).status == 200

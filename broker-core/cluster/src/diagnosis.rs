@@ -29,7 +29,7 @@ pub struct ClusterHealth {
 pub struct Problem {
     /// Programs branch on this, never on the message.
     pub kind: ProblemKind,
-    /// Whether clients are affected now. Otherwise the cluster only has less redundancy than it should.
+    /// Whether clients are affected now. Otherwise the cluster only has less redundancy or space than it should.
     pub critical: bool,
     /// What is wrong, and why.
     pub message: String,
@@ -57,6 +57,8 @@ pub enum ProblemKind {
     TieredStorage,
     /// The cluster was restored or recovered, and waits for the operator.
     Restored,
+    /// The logs have used nine tenths of the space that they can get on a disk.
+    DiskFilling,
     /// Checkpoints fail or are overdue.
     Checkpoint,
     /// Nodes are fenced or do not respond.
@@ -73,7 +75,10 @@ pub enum ProblemKind {
 impl ProblemKind {
     /// A problem of this kind.
     pub fn with(self, message: impl Into<String>, advice: impl Into<String>) -> Problem {
-        let critical = !matches!(self, Self::Checkpoint | Self::OfflineNodes | Self::UnderReplicated | Self::Rack);
+        let critical = !matches!(
+            self,
+            Self::DiskFilling | Self::Checkpoint | Self::OfflineNodes | Self::UnderReplicated | Self::Rack
+        );
         Problem { kind: self, critical, message: message.into(), advice: advice.into() }
     }
 }

@@ -1,6 +1,7 @@
 //! Collects what [`super::diagnosis`] needs: this node's view of the metadata, and each node's storage problems.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use levada_env::time::Duration;
@@ -12,7 +13,7 @@ use super::disk_health::{DiskHealth, DiskMonitor};
 use super::failure_detector::FailureDetector;
 use super::local_node::LocalNode;
 use super::reporter::StatusReporter;
-use levada_broker_log::{KeptFile, LogManager, LossKind};
+use levada_broker_log::{KeptFile, LogManager, LossKind, PartitionLog};
 use levada_broker_quorum::{MetadataQuorum, tiering};
 use levada_broker_tier::{Stall, Tier, TierError};
 
@@ -125,13 +126,35 @@ impl HealthCheck {
                 None if self.disk.health() == DiskHealth::Hung => {
                     ("does not complete writes".to_owned(), "Check the disk. The node resumes when it works again.")
                 }
-                None => continue,
+                None => {
+                    problems.extend(self.filling_disk(dir.path()));
+                    continue;
+                }
             };
             problems.push(ProblemKind::Disk.with(format!("The disk of {path} on node {me} {state}."), advice));
         }
         problems.extend(self.loss_problems());
         problems.extend(self.tier_problems());
         problems
+    }
+
+    /// Trimming and the default retention act at four fifths, so a disk beyond nine tenths needs a person.
+    fn filling_disk(&self, path: &Path) -> Option<Problem> {
+        let free = self.logs.env().disk.available_space(path).ok()?;
+        let used: u64 = self.logs.partitions().iter().map(PartitionLog::size).sum();
+        if free >= used / 9 {
+            return None;
+        }
+
+        Some(ProblemKind::DiskFilling.with(
+            format!(
+                "The disk of {} on node {} is nearly full: {} MB are free.",
+                path.display(),
+                self.node.id(),
+                free / 1_000_000
+            ),
+            "Enlarge the disk, or set topic.trim.consumed=true on the source connectors. A full disk stops all writes.",
+        ))
     }
 
     /// One problem for each fix that lost records need.

@@ -13,7 +13,7 @@ use levada_monitor::{
 };
 use levada_reconciler::{ChangedTable, CopyFreshness, ResyncRequest};
 use levada_verify::{Report, Request};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A change of one connector. It may hold passwords, so it has no `Debug` (invariant 12).
@@ -52,11 +52,11 @@ pub enum Command<'a> {
 }
 
 /// A connector's health as users see it. No decision reads it (invariant 11).
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Health {
     pub(crate) name: String,
-    #[serde(rename = "health")]
+    #[serde(rename = "health", skip_serializing)]
     pub(crate) state: HealthState,
     pub(crate) causes: Vec<String>,
     pub(crate) cause_kinds: Vec<CauseKind>,

@@ -2,11 +2,13 @@
 //!
 //! A pipeline has no state of its own; `members` derives it from the connectors. So a change that has failed at any
 //! step can be repeated. [`pipeline`] has the operations on all pipelines, and [`mirror`] those that only mirrors have.
-//! [`leftovers`] reports what remains of deleted connectors, and [`repair`] runs the recommended fixes.
+//! [`leftovers`] reports what remains of deleted connectors, [`repair`] runs the recommended fixes, and [`alerts`] sends
+//! the problems to people.
 //!
 //! Each operation takes a [`Context`]. It changes connectors only through [`ConnectorControl`], and topics and consumer
 //! groups only through [`LogAdmin`].
 
+pub mod alerts;
 mod checks;
 mod context;
 mod control;

@@ -4,6 +4,7 @@
 //! `error` maps errors to status codes. Connect's bodies are in `dto`, Levada's in [`v1`].
 
 pub mod admin;
+mod alerts;
 pub mod auth;
 mod backups;
 mod body;
@@ -57,6 +58,7 @@ pub use extract::json_error;
 pub use forward::Peers;
 pub use health::LogHealth;
 pub use hosts::AllowedHosts;
+pub use pipelines::own_context;
 pub use router::{registry_router, router};
 pub use server::{Admission, RestServer, ServerOptions, ServerStop};
 pub use startup::{Startup, StartupState};
@@ -102,6 +104,8 @@ pub struct RestState {
     pub unsent: Arc<UnsentCounts>,
     /// What `/v1/pipelines` and `/v1/mirrors` need beyond the other routes.
     pub pipelines: Arc<levada_pipelines::PipelineState>,
+    /// The alerts.
+    pub alerts: Arc<levada_pipelines::alerts::Alerts>,
     /// Converters, for the list of plugins.
     pub converters: Arc<dyn Converters>,
     /// Log levels.

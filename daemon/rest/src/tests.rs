@@ -104,7 +104,10 @@ impl Api {
         });
         let schemas = Arc::new(SchemaRegistry::new(bus, 1));
         let registry = levada_connect::schemas::for_converters(schemas.clone(), tokio::runtime::Handle::current());
+        let settings = levada_pipelines::alerts::AlertSettings::default();
+        let handle = herder.monitor.herder().clone();
         let state = RestState {
+            alerts: Arc::new(levada_pipelines::alerts::Alerts::new(settings, handle, clock.clone(), String::new())),
             history: History::new(clock),
             lags: LagHistory::new(),
             unsent: Arc::default(),

@@ -108,6 +108,8 @@ pub(super) enum Command {
     Context(ContextArgs),
     /// Show the cluster's nodes and unhealthy partitions; drain, remove and recover nodes
     Cluster(Box<ClusterArgs>),
+    /// Test the webhook that gets the alerts
+    Alerts(super::alerts::AlertsArgs),
     /// Write and list checkpoints, and resume a restored cluster
     Backup(super::backup::BackupArgs),
     /// Fill an empty data directory from a checkpoint in an object store

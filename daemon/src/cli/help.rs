@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Set up pipelines", &["mirror", "connectors", "tasks", "offsets", "plugins", "cutover", "doctor", "prepare"]),
     ("Look closer and correct", &["dlq", "logs", "resync", "freshness", "top", "health"]),
     ("Work with topics", &["topics", "groups", "schemas", "produce", "consume"]),
-    ("Manage nodes", &["config", "cluster", "backup", "restore", "users", "acls", "support-bundle"]),
+    ("Manage nodes", &["config", "cluster", "alerts", "backup", "restore", "users", "acls", "support-bundle"]),
     ("Other commands", &[]),
 ];
 /// The width without the variable `COLUMNS`, and the least one.

@@ -1,6 +1,7 @@
 //! The command line. Data goes to standard output and messages to standard error; [`CliError`] has the exit codes.
 
 mod acls;
+mod alerts;
 mod args;
 mod backup;
 mod cluster;
@@ -151,6 +152,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, version: &'static str
         Command::SupportBundle(arguments) => support_bundle::run(&arguments),
         Command::Context(arguments) => remote::run_context(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
+        Command::Alerts(arguments) => alerts::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Restore(arguments) => restore::run(&arguments),
         Command::Config(arguments) => {

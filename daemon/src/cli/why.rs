@@ -172,6 +172,8 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
         }
     }
 
+    text.extend(super::alerts::note(rest).await);
+
     let data = all.iter().map(|one| one.data(&problems)).collect();
     Ok(Output { data, names: all.into_iter().map(|one| one.found.name).collect(), text: text.join("\n") })
 }

@@ -18,7 +18,8 @@ pub(crate) fn redacted<'a>(name: &str, value: &'a str) -> &'a str {
     // For example -Djavax.net.ssl.trustStorePassword=x.
     let is_secret_option = |option: &str| option.split_once('=').is_some_and(|(key, _)| is_secret_key(key));
     let has_secret_option = name.ends_with("plugin.java.options") && value.split_whitespace().any(is_secret_option);
-    if is_secret_key(name) && !value.is_empty() || holds_password(name, value) || has_secret_option {
+    let is_webhook = name.ends_with("alerts.url") || name.ends_with("alerts.heartbeat.url");
+    if (is_secret_key(name) || is_webhook) && !value.is_empty() || holds_password(name, value) || has_secret_option {
         "[hidden]"
     } else {
         value

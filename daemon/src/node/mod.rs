@@ -4,6 +4,7 @@
 //! broker and the worker.
 
 mod address;
+mod alerts;
 mod backups;
 #[cfg(feature = "s3")]
 mod bucket;
@@ -57,6 +58,7 @@ use levada_monitor::{
     pass,
     repair::Repairs,
 };
+use levada_pipelines::alerts::Alerts;
 use levada_rest::{
     LogHealth, RestServer, RestState, ServerOptions, ServerStop, Startup, StartupState,
     admin::{AdminOptions, AdminServices, InternalTopics, LagHistory, UnsentCounts},
@@ -97,7 +99,9 @@ pub struct Node {
     /// The schema registry's own listener.
     registry: Option<ServerStop>,
     crash_watch: crash_loop::CrashWatch,
-    /// Applies the connector files, writes a checkpoint after a connector has changed, and records the time of this run.
+    alerts: Arc<Alerts>,
+    /// Applies the connector files, writes a checkpoint after a connector has changed, sends alerts, and records the time of
+    /// this run.
     background: JoinSet<()>,
 }
 
@@ -162,6 +166,7 @@ impl Node {
         let broker = log.broker.clone();
         plugins::save_cache(loader.clone()).await;
         let providers = worker::providers(&env, &settings, &loader)?;
+        let alert_settings = alerts::settings(&settings, &providers)?;
         let mut options =
             worker::options(&env, &settings, advertised.clone(), providers, Some(&*log.bus), log.defaults)?;
         worker::default_replication_factor(&mut options, &settings, log.replication_factor);
@@ -234,7 +239,10 @@ impl Node {
         let unsent = UnsentCounts::follow(admin.dead_letters.clone(), herder.clone());
         let sources = metrics::WorkerSources { monitor: monitor.clone(), abandoned, unsent: Arc::clone(&unsent) };
         let page = metrics::page(&env, &settings, own_broker.clone(), Some(sources));
+        let advertised_url = format!("{}://{advertised}", address.scheme());
+        let alerts = Arc::new(Alerts::new(alert_settings, herder.clone(), env.clock.clone(), advertised_url.clone()));
         let state = RestState {
+            alerts: alerts.clone(),
             history,
             lags: LagHistory::follow(admin.groups.clone(), env.clock.clone()),
             unsent,
@@ -257,7 +265,7 @@ impl Node {
             commit: format!("levada-{}", env!("CARGO_PKG_VERSION")),
             settings: crate::config::redacted_settings(&settings).into(),
             cluster_id: log.cluster_id,
-            advertised_url: format!("{}://{advertised}", address.scheme()),
+            advertised_url,
             topic_tracking: settings.get(keys::worker::TOPIC_TRACKING_ENABLE),
             topic_reset: settings.get(keys::worker::TOPIC_TRACKING_ALLOW_RESET),
             timeout: settings.get(keys::worker::REST_REQUEST_TIMEOUT_MS),
@@ -266,7 +274,8 @@ impl Node {
             headers,
         };
         let registry = own.map(|server| server.serve(levada_rest::registry_router(state.clone())));
-        startup.finish(levada_rest::router(state));
+        let router = levada_rest::router(state.clone());
+        startup.finish(router.clone());
         tracing::info!(
             data_dir = settings.get(keys::node::DATA_DIR),
             "ready: Kafka on {}, REST on {}://{advertised}",
@@ -275,6 +284,11 @@ impl Node {
         );
         let mut background = startup_connectors::apply(connectors, &control, broker.as_ref());
         background.spawn(schemas.follow());
+        // A rehearsal would send the real cluster's alerts and heartbeats.
+        if !is_rehearsal {
+            let node = Arc::new(alerts::ReportedNode::new(&state, broker.clone()));
+            background.spawn(alerts.clone().run(levada_rest::own_context(&state, router), node));
+        }
         background.spawn(backups::checkpoint_connector_changes(broker.clone(), herder.clone()));
         if let Some(broker) = &broker {
             let log_dir = PathBuf::from(settings.get(keys::node::DATA_DIR)).join("log");
@@ -289,7 +303,7 @@ impl Node {
         } else {
             format!("http://{bound}")
         };
-        Ok(Self { broker, herder, membership, rest, rest_url, registry, crash_watch, background })
+        Ok(Self { broker, herder, membership, rest, rest_url, registry, crash_watch, alerts, background })
     }
 
     /// Resolves with a message for the operator when the node must shut down.
@@ -304,6 +318,7 @@ impl Node {
 
     /// Shuts down gracefully: stops accepting requests, flushes tasks and commits their offsets, and syncs the log.
     pub async fn stop(self) {
+        let _suspended = self.alerts.suspend().await;
         drop(self.background);
         self.rest.stop().await;
         if let Some(registry) = self.registry {

@@ -358,6 +358,12 @@ declare_notes! {
     pub served_tables: ServedTable = "levada-served-table-", Subject;
     /// For an import that was created with the offsets of a deleted one, how many there were.
     pub inherited_offsets: usize = "levada-inherited-", Connector;
+    /// The open alerts by id. `levada-pipelines` declares the form of this note and of the next two.
+    pub alerts: serde_json::Value = "levada-alert-open-", Subject;
+    /// What each worker with a receiver of alerts shares with the one that sends them, under its id.
+    pub alert_shares: serde_json::Value = "levada-alert-share-", Subject;
+    /// How the latest deliveries of alerts have ended.
+    pub alert_deliveries: serde_json::Value = "levada-alert-deliveries-", Subject;
     /// The claims of CDC sources to their tables' topics, under `TOPIC/SOURCE`.
     pub(crate) topic_claims: TopicClaim = "levada-topic-claim-", Subject;
     /// The tables of CDC sources that lack records because they share a topic, under `ORIGIN/SOURCE`.

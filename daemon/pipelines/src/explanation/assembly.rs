@@ -52,6 +52,7 @@ fn of_group(group: &Group<'_>) -> Explanation {
         combined_action: combined(lead, &action),
         action,
         reports: group.reports().map(named).collect(),
+        traits: super::traits::of(group),
     }
 }
 

@@ -10,6 +10,7 @@ mod report;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod traits;
 mod wording;
 
 pub use assembly::explain;

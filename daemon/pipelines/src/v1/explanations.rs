@@ -33,6 +33,9 @@ pub struct Explanation {
     pub alternatives: Vec<Vec<Step>>,
     /// The reports that it stands for.
     pub reports: Vec<ReportSummary>,
+    /// What alerts decide on.
+    #[serde(skip)]
+    pub traits: super::traits::Traits,
 }
 
 /// The urgency of an [`Explanation`], from the highest.

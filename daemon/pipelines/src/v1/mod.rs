@@ -1,12 +1,15 @@
 //! The requests and results of the operations. They are also JSON bodies of the REST API, so their members must not change.
 
+mod alerts;
 mod connectors;
 mod cutover;
 mod explanations;
 mod mirrors;
 mod pipelines;
 mod repairs;
+mod traits;
 
+pub use alerts::{AlertFailure, AlertStatus, AlertTest};
 pub use connectors::{ConnectorLeftovers, Problem, VerificationSummary};
 pub use cutover::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult};
 pub use explanations::{Explanation, Level, Operation, ReportSummary, Step};
@@ -23,3 +26,5 @@ pub use repairs::{
     ManualProblem, PipelineRepair, RepairAction, RepairEffect, RepairEffectKind, RepairItem, RepairPlan, RepairRequest,
     RepairResult, RepairedConnector,
 };
+pub(crate) use traits::Subject;
+pub use traits::Traits;

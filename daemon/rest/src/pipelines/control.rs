@@ -243,16 +243,25 @@ impl FromRequestParts<RestState> for Context {
     type Rejection = RestError;
 
     async fn from_request_parts(parts: &mut Parts, rest: &RestState) -> Result<Self, RestError> {
-        Ok(Self {
-            control: Arc::new(RoutedControl::from_request_parts(parts, rest).await?),
-            log: rest.admin.clone(),
-            herder: rest.herder.clone(),
-            monitor: Arc::clone(&rest.monitor),
-            connectors: rest.connectors.clone(),
-            repairs: rest.repairs.clone(),
-            schemas: Arc::clone(&rest.schemas),
-            cluster_id: rest.cluster_id.clone(),
-            state: Arc::clone(&rest.pipelines),
-        })
+        Ok(context(rest, RoutedControl::from_request_parts(parts, rest).await?))
+    }
+}
+
+/// The context of the node's own background work. It has no credentials, so with REST users its `control` is rejected.
+pub fn own_context(rest: &RestState, routes: Router) -> Context {
+    context(rest, RoutedControl { routes: OwnRoutes(routes), authorization: None, herder: rest.herder.clone() })
+}
+
+fn context(rest: &RestState, control: RoutedControl) -> Context {
+    Context {
+        control: Arc::new(control),
+        log: rest.admin.clone(),
+        herder: rest.herder.clone(),
+        monitor: Arc::clone(&rest.monitor),
+        connectors: rest.connectors.clone(),
+        repairs: rest.repairs.clone(),
+        schemas: Arc::clone(&rest.schemas),
+        cluster_id: rest.cluster_id.clone(),
+        state: Arc::clone(&rest.pipelines),
     }
 }

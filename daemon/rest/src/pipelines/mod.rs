@@ -6,4 +6,5 @@ mod log_admin;
 pub(crate) mod mirrors;
 pub(crate) mod routes;
 
+pub use control::own_context;
 pub(crate) use control::{OwnRoutes, RoutedControl};

@@ -4,9 +4,9 @@
 
 use super::route::{Route, resources, routes};
 use crate::{
-    backups, catalog, config_history, connectors, dead_letters, definition, diagnostics, drafts, findings, groups,
-    health, monitoring, pipelines, plugins, preview, records, registry, resync, snapshot, tasks, topics, ui, users,
-    v1::RouteEntry, verifications, views, worker,
+    alerts, backups, catalog, config_history, connectors, dead_letters, definition, diagnostics, drafts, findings,
+    groups, health, monitoring, pipelines, plugins, preview, records, registry, resync, snapshot, tasks, topics, ui,
+    users, v1::RouteEntry, verifications, views, worker,
 };
 use axum::{Json, http::header, response::IntoResponse};
 
@@ -136,6 +136,8 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/cluster" => groups::cluster, Read, Local;
     GET    "/v1/cluster/health" => health::cluster, Read, Local;
     GET    "/v1/cluster/status" => groups::cluster_status, Read, Local;
+    GET    "/v1/alerts" => alerts::status, Read, Local;
+    POST   "/v1/alerts/test" => alerts::test, Operate, Local;
     GET    "/v1/backups" => backups::list, Read, Local;
     POST   "/v1/backups" => backups::create, Operate, Local;
     POST   "/v1/backups/resume" => backups::resume, Admin, CatchUp;

@@ -35,6 +35,7 @@ files! {
     "acls.js": SCRIPT,
     "add-target.js": SCRIPT,
     "advice.js": SCRIPT,
+    "alerts.js": SCRIPT,
     "api.js": SCRIPT,
     "attach.js": SCRIPT,
     "catalog.js": SCRIPT,

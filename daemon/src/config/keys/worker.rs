@@ -258,6 +258,18 @@ keys! {
     /// Maximum delay before an automatic restart.
     RESTART_BACKOFF_MAX_MS: Duration = "restart.backoff.max.ms", Kind::Integer(1, i64::MAX), default "300000";
 
+    /// The webhook that gets each problem that `levada why` lists. It is a secret, and may be a config provider's placeholder.
+    ALERTS_URL: Option<Text> = "alerts.url", Kind::Text;
+
+    /// The form of an alert. When unset, it follows from the webhook's host, and is json for an unknown one.
+    ALERTS_FORMAT: Option<Text> = "alerts.format", Kind::OneOf(&["json", "slack", "teams", "pagerduty"]);
+
+    /// How long a problem must last before it is sent. An alert is resolved after five times as long without its problem.
+    ALERTS_DELAY_MS: Duration = "alerts.delay.ms", MILLIS, default "60000";
+
+    /// Gets a GET request each minute while the node works, so that another service can notice a dead node.
+    ALERTS_HEARTBEAT_URL: Option<Text> = "alerts.heartbeat.url", Kind::Text;
+
     /// Names of the providers that placeholders in connector configurations may use.
     CONFIG_PROVIDERS: List = "config.providers", Kind::List;
 

@@ -1,0 +1,234 @@
+//! Decides which messages are due. Pure.
+//!
+//! Only alerts are stored. The time for which a problem has lasted or has been absent is counted in memory, so the
+//! time during which no worker has watched never sends or resolves anything.
+
+use super::{
+    notice::{Message, Notice, Status},
+    sightings::{Sighting, Urgency},
+};
+use crate::v1::Subject;
+use const_fnv1a_hash::fnv1a_hash_str_64;
+use levada_env::time::Duration;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Repeated repairs of a table are up to an hour apart, and the repair itself gets as long again.
+const OVERDUE: Duration = Duration::from_secs(2 * 3600);
+/// An alert stays open until its problem has been absent for this many delays, and at least for `MIN_HOLD`.
+const HOLD_DELAYS: u32 = 5;
+const MIN_HOLD: Duration = Duration::from_secs(10);
+const REPEAT_MS: i64 = 24 * 3600 * 1000;
+/// The limit on alerts, which accumulate while the receiver is unavailable (invariant 9).
+pub(super) const MAX_ALERTS: usize = 500;
+
+/// One occurrence of a problem that is worth a message. This is a stored format.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Alert {
+    subjects: BTreeSet<Subject>,
+    since_ms: i64,
+    notice: Notice,
+    /// The natures that its messages have described.
+    natures: BTreeSet<String>,
+    /// When the receiver has accepted its latest `firing` message. `None` while one is due.
+    delivered_ms: Option<i64>,
+    /// Whether its `resolved` message is due after that.
+    has_ended: bool,
+    #[serde(skip)]
+    absent_for: Duration,
+    /// The failed attempts to deliver its next message.
+    #[serde(skip)]
+    failures: u32,
+}
+
+impl Alert {
+    fn fire(&mut self, sighting: &Sighting) {
+        self.notice = sighting.notice.clone();
+        self.natures.extend(sighting.nature.clone());
+        self.delivered_ms = None;
+    }
+
+    fn is_open_for(&self, sighting: &Sighting) -> bool {
+        !self.has_ended && !self.subjects.is_disjoint(&sighting.subjects)
+    }
+}
+
+/// A problem, or a new nature of one, that has yet to last long enough.
+struct Watch {
+    subjects: BTreeSet<Subject>,
+    urgency: Urgency,
+    offline_nodes: Vec<i32>,
+    /// Set if the problem already has an alert.
+    new_nature: Option<String>,
+    since_ms: i64,
+    present_for: Duration,
+    absent_for: Duration,
+}
+
+/// What a worker has seen at one moment.
+#[derive(Default)]
+pub(super) struct Observation {
+    /// The most urgent first.
+    pub sightings: Vec<Sighting>,
+    /// The connectors that are starting, and may not have found their problems again.
+    pub starting: BTreeSet<String>,
+}
+
+/// The alerts by id, and the problems that may become alerts.
+pub(super) struct Ledger {
+    delay: Duration,
+    alerts: BTreeMap<String, Alert>,
+    watches: Vec<Watch>,
+}
+
+impl Ledger {
+    pub(super) fn new(delay: Duration, alerts: BTreeMap<String, Alert>) -> Self {
+        Self { delay, alerts, watches: Vec::new() }
+    }
+
+    /// What has to be stored.
+    pub(super) fn alerts(&self) -> &BTreeMap<String, Alert> {
+        &self.alerts
+    }
+
+    /// Takes an observation that was made `elapsed` after the previous one.
+    pub(super) fn observe(&mut self, seen: &Observation, elapsed: Duration, now_ms: i64) {
+        self.age(seen, elapsed);
+
+        // `levada why` can list one subject twice, as for two tasks with different errors.
+        let mut handled = BTreeSet::<&Subject>::new();
+        for sighting in seen.sightings.iter().filter(|sighting| sighting.urgency != Urgency::Never) {
+            let is_repeated = sighting.subjects.iter().any(|subject| handled.contains(subject));
+            handled.extend(&sighting.subjects);
+            if !is_repeated {
+                self.follow(sighting, elapsed, now_ms);
+            }
+        }
+    }
+
+    /// Ends the alerts and the watches whose problems have been absent for long enough.
+    fn age(&mut self, seen: &Observation, elapsed: Duration) {
+        let present: BTreeSet<_> =
+            seen.sightings.iter().flat_map(|sighting| sighting.subjects.iter().chain(&sighting.symptoms)).collect();
+
+        let hold = self.delay.saturating_mul(HOLD_DELAYS).max(MIN_HOLD);
+        for alert in self.alerts.values_mut() {
+            let may_last = |subject: &Subject| present.contains(subject) || seen.starting.contains(&subject.connector);
+            alert.absent_for =
+                if alert.subjects.iter().any(may_last) { Duration::ZERO } else { alert.absent_for + elapsed };
+            alert.has_ended |= alert.absent_for >= hold;
+        }
+
+        self.watches.retain_mut(|watch| {
+            let is_present = watch.subjects.iter().any(|subject| present.contains(subject));
+            watch.absent_for = if is_present { Duration::ZERO } else { watch.absent_for + elapsed };
+            is_present || watch.absent_for < self.delay
+        });
+    }
+
+    fn follow(&mut self, sighting: &Sighting, elapsed: Duration, now_ms: i64) {
+        let mut new_nature = None;
+        if let Some(alert) = self.alerts.values_mut().find(|alert| alert.is_open_for(sighting)) {
+            alert.subjects.extend(sighting.subjects.iter().cloned());
+            if alert.delivered_ms.is_some_and(|delivered_ms| now_ms - delivered_ms >= REPEAT_MS) {
+                alert.fire(sighting);
+            }
+
+            new_nature = sighting.nature.clone().filter(|nature| !alert.natures.contains(nature));
+            if new_nature.is_none() {
+                return;
+            }
+        }
+
+        let Some(since_ms) = self.watch(sighting, new_nature, elapsed, now_ms) else { return };
+        match self.alerts.values_mut().find(|alert| alert.is_open_for(sighting)) {
+            Some(alert) => alert.fire(sighting),
+            None => self.open(sighting, since_ms),
+        }
+    }
+
+    /// Counts the time of a problem. Once it has lasted long enough, returns when it began.
+    fn watch(
+        &mut self,
+        sighting: &Sighting,
+        new_nature: Option<String>,
+        elapsed: Duration,
+        now_ms: i64,
+    ) -> Option<i64> {
+        let wait = match sighting.urgency {
+            Urgency::AtOnce => return Some(now_ms),
+            Urgency::AfterDelay => self.delay,
+            Urgency::WhenOverdue | Urgency::Never => OVERDUE.max(self.delay),
+        };
+
+        let is_same = |watch: &Watch| {
+            watch.urgency == sighting.urgency
+                && watch.offline_nodes == sighting.offline_nodes
+                && watch.new_nature == new_nature
+                && !watch.subjects.is_disjoint(&sighting.subjects)
+        };
+        let mut watch = match self.watches.iter().position(is_same) {
+            Some(index) => {
+                let known = self.watches.swap_remove(index);
+                Watch { present_for: known.present_for + elapsed, ..known }
+            }
+            None => Watch {
+                subjects: BTreeSet::new(),
+                urgency: sighting.urgency,
+                offline_nodes: sighting.offline_nodes.clone(),
+                new_nature,
+                since_ms: now_ms,
+                present_for: Duration::ZERO,
+                absent_for: Duration::ZERO,
+            },
+        };
+        if watch.present_for >= wait {
+            return Some(watch.since_ms);
+        }
+
+        watch.subjects.extend(sighting.subjects.iter().cloned());
+        self.watches.push(watch);
+        None
+    }
+
+    fn open(&mut self, sighting: &Sighting, since_ms: i64) {
+        if self.alerts.len() >= MAX_ALERTS {
+            // An alert whose beginning nobody has heard of is the least loss.
+            let unheard = self.alerts.iter().find(|(_, alert)| alert.has_ended && alert.delivered_ms.is_none());
+            let Some(id) = unheard.map(|(id, _)| id.clone()) else { return };
+            self.alerts.remove(&id);
+        }
+
+        let mut alert = Alert { subjects: sighting.subjects.clone(), since_ms, ..Alert::default() };
+        alert.fire(sighting);
+
+        let id = fnv1a_hash_str_64(&format!("{:?} {since_ms}", sighting.subjects));
+        self.alerts.insert(format!("{id:016x}"), alert);
+    }
+
+    /// The message to send now. One that the receiver rejects lets the others go first.
+    pub(super) fn next_message(&self) -> Option<Message> {
+        let due = self.alerts.iter().filter(|(_, alert)| alert.has_ended || alert.delivered_ms.is_none());
+        let (id, alert) = due.min_by_key(|(_, alert)| (alert.failures, alert.has_ended, alert.since_ms))?;
+
+        let status = if alert.delivered_ms.is_none() { Status::Firing } else { Status::Resolved };
+        Some(Message { id: id.clone(), status, since_ms: alert.since_ms, notice: alert.notice.clone() })
+    }
+
+    /// The receiver has accepted the message that [`Self::next_message`] has just returned.
+    pub(super) fn delivered(&mut self, message: &Message, now_ms: i64) {
+        if message.status == Status::Resolved {
+            self.alerts.remove(&message.id);
+        } else if let Some(alert) = self.alerts.get_mut(&message.id) {
+            alert.delivered_ms = Some(now_ms);
+            alert.failures = 0;
+        }
+    }
+
+    pub(super) fn failed(&mut self, message: &Message) {
+        if let Some(alert) = self.alerts.get_mut(&message.id) {
+            alert.failures = alert.failures.saturating_add(1);
+        }
+    }
+}

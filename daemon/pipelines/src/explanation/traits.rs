@@ -1,0 +1,107 @@
+//! The facts about a problem on which alerts decide: what it concerns, how urgent it is, and whether its message may leave.
+
+use super::{
+    grouping::Group,
+    report::{AWAITING_RESUMPTION, LOST_HISTORY, RESTARTED, Report, SLOT_LOST},
+};
+use crate::v1::{Subject, Traits};
+use levada_connect::{catalogue, kinds::DISK_FULL};
+use levada_connector_api::{DiagnosticKind, Impact, Instead};
+use levada_monitor::health::CauseKind;
+use levada_table_sync::kinds::NOT_CURRENT;
+
+/// The aspect that all forms of a halt share. One outage is a retry, a failure and a restart in turn.
+const HALT: &str = "halt";
+
+/// The kinds whose messages consist of names, positions and sizes. Any other may quote a row, or an error that does.
+const WITHOUT_VALUES: [&str; 24] = [
+    "application_late",
+    "application_stopped",
+    AWAITING_RESUMPTION,
+    "bucket_missing",
+    "disk_full",
+    "files_moved",
+    "larger_than_disk",
+    LOST_HISTORY,
+    "records_expiring",
+    "shared_folder",
+    "slot_beyond_checkpoint",
+    SLOT_LOST,
+    "slot_not_synchronized",
+    "standby_not_following",
+    "standby_slot_at_risk",
+    "standby_slot_unavailable",
+    "table_held",
+    "table_incomplete",
+    "target_mismatch",
+    "target_replaced",
+    "unerased_copies",
+    "unmatched_pattern",
+    "unread_records_deleted",
+    "unwritten_topic",
+];
+
+pub(super) fn of(group: &Group<'_>) -> Traits {
+    let lead = group.lead;
+
+    Traits {
+        subjects: group.leads().map(subject).collect(),
+        symptoms: group.reports().map(subject).collect(),
+        nature: nature(lead),
+        is_restart: lead.kind_name() == RESTARTED,
+        is_being_repaired: group.leads().all(Report::is_being_repaired),
+        is_urgent: is_loss(lead) || lead.diagnostic.kind.impact() == Impact::DatabaseHarm,
+        may_follow_from_cluster: may_follow_from_cluster(lead),
+        is_free_of_values: is_free_of_values(lead),
+    }
+}
+
+fn is_whole_halt(report: &Report<'_>) -> bool {
+    report.is_halt() && !report.is_stop()
+}
+
+fn subject(report: &Report<'_>) -> Subject {
+    let aspect = if is_whole_halt(report) || report.kind_name() == RESTARTED { HALT } else { report.kind_name() };
+    Subject { connector: report.connector.name.to_owned(), aspect: aspect.to_owned() }
+}
+
+fn nature(report: &Report<'_>) -> Option<String> {
+    let circumstances = report.connector.circumstances;
+
+    let nature = match report.cause {
+        _ if !is_whole_halt(report) => return report.cause.map(|_| "unhealthy".to_owned()),
+        _ if report.diagnostic.kind != DiagnosticKind::OTHER => report.kind_name(),
+        _ if circumstances.is_password_rejected || circumstances.is_access_denied => "rejected",
+        Some(CauseKind::Failed) if !circumstances.is_restarted => "failed",
+        _ => return None,
+    };
+    Some(nature.to_owned())
+}
+
+/// Whether data is lost or wrong, and no repair is about to begin.
+fn is_loss(report: &Report<'_>) -> bool {
+    let kind = &report.diagnostic.kind;
+    let is_repairable = *kind == DiagnosticKind::INCOMPLETE_FILES
+        || catalogue::spec(kind).is_some_and(|spec| spec.instead.contains(&Instead::Repaired));
+
+    report.cause == Some(CauseKind::LostRecords)
+        || report.kind_name() == SLOT_LOST
+        || (report.cause.is_some() && *kind == DiagnosticKind::GAP)
+        || (report.diagnostic.is_observed && !is_repairable)
+}
+
+fn may_follow_from_cluster(report: &Report<'_>) -> bool {
+    use CauseKind::{ClusterUnavailable, Hung, NoProgress, Retrying};
+
+    matches!(report.cause, Some(ClusterUnavailable | Hung | NoProgress | Retrying))
+        || (report.cause == Some(CauseKind::Failed) && report.connector.circumstances.is_restarted)
+        || [DISK_FULL, NOT_CURRENT].contains(&report.diagnostic.kind)
+}
+
+fn is_free_of_values(report: &Report<'_>) -> bool {
+    use CauseKind::{ClusterUnavailable, Hung, LostRecords, NoProgress, OpenTransaction};
+
+    matches!(report.cause, Some(ClusterUnavailable | Hung | LostRecords | NoProgress | OpenTransaction))
+        || report.diagnostic.kind.impact() == Impact::DatabaseHarm
+        || WITHOUT_VALUES.contains(&report.kind_name())
+}
