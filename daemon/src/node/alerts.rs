@@ -1,7 +1,7 @@
 //! Gives the alerts their settings, and the problems of the node's cluster.
 
 use super::NodeError;
-use crate::config::{Settings, keys};
+use crate::config::{Key, Settings, Text, keys};
 use levada_broker::{
     Broker,
     cluster::{ClusterHealth, Problem, ProblemKind},
@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// The settings `worker.alerts.*`. An empty URL counts as none.
 pub(super) fn settings(settings: &Settings, providers: &Providers) -> Result<AlertSettings, NodeError> {
-    let url = |key| settings.get(key).filter(|url: &&str| !url.trim().is_empty()).map(str::to_owned);
+    let url = |key: Key<Option<Text>>| settings.get(key).filter(|url| !url.trim().is_empty()).map(str::to_owned);
     let alerts = AlertSettings {
         url: url(keys::worker::ALERTS_URL),
         format: settings.get(keys::worker::ALERTS_FORMAT).and_then(Format::named),
