@@ -200,6 +200,8 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
         }
     }
 
+    text.extend(super::alerts::note(rest).await);
+
     let data = all.iter().map(|one| one.data(&problems)).collect();
     let needs_person = !deleted.is_empty() || needs_person(&all, &problems);
     let output = Output { data, names: all.into_iter().map(|one| one.found.name).collect(), text: text.join("\n") };
