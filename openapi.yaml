@@ -1398,6 +1398,7 @@ paths:
         - {name: as_of, in: query, description: "A time with a zone in RFC 3339, or `complete` for the sink's moment. The view of a table without a true result fails", schema: {type: string}}
         - {name: rows, in: query, description: "Which rows each view has. Only `current` can have `as_of`", schema: {enum: [current, versions, with-deleted]}}
         - {name: unite_schemas, in: query, description: "Also unites the tables of one name across schemas, with the column `__schema`", schema: {type: boolean}}
+        - {name: table, in: query, description: "Only the view of the table with this qualified name, or else of this topic", schema: {type: string}}
       responses:
         "200": {$ref: "#/components/responses/Views"}
         "400": {$ref: "#/components/responses/NoMoment"}
@@ -1832,6 +1833,7 @@ paths:
                       offset: {type: integer}
                       key: {description: "another key; as in POST /v1/topics/{topic}/records"}
                       value: {description: another value}
+                      decoded_value: {type: string, description: "another value in the form of `decoded`, which is written with the record's own format and schema"}
                     additionalProperties: false
                 dry_run: {type: boolean, description: only report what would be sent}
                 rate: {type: integer, minimum: 1, description: maximum records per second}
@@ -1887,6 +1889,7 @@ paths:
     get:
       operationId: listPipelines
       summary: Each source with its topics and the sinks that read them
+      parameters: [{$ref: "#/components/parameters/overviewTables"}, {$ref: "#/components/parameters/overviewState"}, {$ref: "#/components/parameters/overviewFind"}]
       responses:
         "200":
           description: OK
@@ -1900,6 +1903,7 @@ paths:
     get:
       operationId: getPipeline
       summary: A pipeline's connectors, health and tables
+      parameters: [{$ref: "#/components/parameters/overviewTables"}, {$ref: "#/components/parameters/overviewState"}, {$ref: "#/components/parameters/overviewFind"}]
       responses:
         "200":
           description: OK
@@ -2001,6 +2005,7 @@ paths:
         - {name: as_of, in: query, description: "A time with a zone in RFC 3339, or `complete` for the sink's moment. The view of a table without a true result fails", schema: {type: string}}
         - {name: rows, in: query, description: "Which rows each view has. Only `current` can have `as_of`", schema: {enum: [current, versions, with-deleted]}}
         - {name: unite_schemas, in: query, description: "Also unites the tables of one name across schemas, with the column `__schema`", schema: {type: boolean}}
+        - {name: table, in: query, description: "Only the view of the table with this qualified name, or else of this topic", schema: {type: string}}
       responses:
         "200": {$ref: "#/components/responses/Views"}
         "400": {$ref: "#/components/responses/NoMoment"}
@@ -2487,8 +2492,8 @@ paths:
         - {name: timestamp, in: query, description: "milliseconds since 1970: the first record that is not older", schema: {type: integer}}
         - {name: cursor, in: query, description: "`older` or `newer` of a response", schema: {type: string}}
         - {name: limit, in: query, schema: {type: integer, default: 50, maximum: 500}}
-        - {name: key, in: query, description: only records with this key, schema: {type: string}}
-        - {name: search, in: query, description: "only records with this text in key, value or a header, in any case", schema: {type: string}}
+        - {name: key, in: query, description: "only records with this key, or with this value in their key's only field", schema: {type: string}}
+        - {name: search, in: query, description: "only records with this text in a header, or in the stored or decoded key or value, in any case", schema: {type: string}}
         - {name: filter, in: query, description: "only records for which this CEL expression over `key`, `value`, `headers`, `topic`, `partition` and `timestamp` is true", schema: {type: string}}
         - {name: isolation, in: query, description: "`read_committed` omits aborted records and ends at the first open transaction", schema: {enum: [read_uncommitted, read_committed], default: read_uncommitted}}
         - {name: decode, in: query, description: "add `decoded` to keys and values that have a schema", schema: {type: boolean, default: false}}
@@ -3010,6 +3015,15 @@ components:
     password: {type: http, scheme: basic}
     token: {type: http, scheme: bearer}
   parameters:
+    overviewTables:
+      name: tables
+      in: query
+      description: >-
+        Asks for an overview, which is cheap to poll. It has `totals`, three topics, and at most this many tables, the troubled ones first, including those that are not captured.
+        Its healths are current. The rest is surveyed again when a health changes, and otherwise after 5 ms for each table.
+      schema: {type: integer, minimum: 0}
+    overviewState: {name: state, in: query, description: "With `tables`, only those in this state of `totals.states`", schema: {type: string}}
+    overviewFind: {name: find, in: query, description: "With `tables`, only those whose names contain this, in any case", schema: {type: string}}
     count:
       name: count
       in: query
@@ -3517,6 +3531,22 @@ components:
         slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null unless a PostgreSQL source runs}
         notes: {type: array, items: {type: string}, description: What a pause of its connectors means; empty in the list of pipelines}
         tables: {$ref: "#/components/schemas/TableStatuses"}
+        totals:
+          type: object
+          description: Only in an overview
+          properties:
+            surveyed_ms_ago: {type: integer, description: The age of what the response says about tables}
+            tables: {type: integer}
+            selected: {type: integer, description: The tables that match `state` and `find`}
+            states: {type: object, additionalProperties: {type: integer}, description: "The tables by their `user_action`, or else their `state`, or as `not_captured`"}
+            active: {type: integer, description: The tables that were neither dropped nor removed}
+            complete: {type: integer, description: Those of them that are complete up to some time}
+            current_as_of_ms: {type: [integer, "null"], description: The earliest of these times}
+            age_ms: {type: [integer, "null"], description: The greatest age of an active table at the survey}
+            failing_views: {type: integer, description: "The tables whose views fail, because a file is gone"}
+            unverified: {type: integer, description: The active tables for which the last verifications have no result}
+            topics: {type: integer}
+            topic_prefix: {type: string, description: "What the topics' names begin with, apart from heartbeats"}
     PipelineConnector:
       type: object
       required: [name, class, address, health, shared_with]
@@ -3529,6 +3559,7 @@ components:
         shared_with: {type: array, items: {type: string}, description: The other pipelines whose topics a sink reads}
         current_as_of_ms: {type: [integer, "null"], description: A sink's target has every change up to this time; null without evidence}
         can_verify: {type: boolean, description: Whether it can take part in a verification}
+        unsent_dead_letters: {type: integer, description: The records in a sink's dead letter queue that have not been resent}
         verification:
           type: [object, "null"]
           description: The result of a sink's last verification
@@ -3645,6 +3676,7 @@ components:
                   reasons: {type: array, items: {type: string}, description: Why a repair does not run its commands}
                   is_tried: {type: boolean, description: This repair has run a fix for it}
             advice: {$ref: "#/components/schemas/Steps"}
+            needed_max_deletes: {type: integer, description: The `max_deletes` with which a repair would correct more}
             connectors:
               type: array
               items: {type: object, properties: {name: {type: string}, health: {type: string}}}
@@ -3875,6 +3907,7 @@ components:
         cut: {type: boolean, description: whether `text` is truncated}
         error: {type: [string, "null"], description: why the chosen converter could not read it}
         decoded: {type: string, description: "the payload as JSON, with decimals as numbers and times in ISO 8601; absent if it exceeds `max_chars`"}
+        as_sent: {type: string, description: "for a change event with columns that the database did not send: `decoded` without them"}
       additionalProperties: false
     Headers:
       type: array

@@ -31,6 +31,7 @@ import java_source  # noqa: E402
 import many  # noqa: E402
 import many_tables  # noqa: E402
 import mysql_source  # noqa: E402
+import page  # noqa: E402
 import past  # noqa: E402
 import pipeline  # noqa: E402
 import postgres_bench  # noqa: E402
@@ -60,7 +61,7 @@ SECTIONS = {"pipeline": pipeline, "scaling": scaling, "sessions": sessions, "rec
             "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch,
             "mysql": mysql_source, "tables": many_tables, "tiered": tiered, "checkpoints": checkpoints, "mirror": subscription,
             "rekey": rekey, "shapes": shapes, "verify-costs": verify_costs, "audit": audit, "age": age, "catalog": catalog,
-            "past": past}
+            "past": past, "page": page}
 
 
 def main():
@@ -104,6 +105,7 @@ def main():
     parser.add_argument("--age-aims", nargs="+", choices=list(age_aims.AIMS), default=list(age_aims.AIMS), help="rows of its aims")
     parser.add_argument("--age-size", type=float, default=1.0, help="factor for their numbers of tables, rows and small commits")
     parser.add_argument("--catalog-tables", type=int, default=10_000, help="tables of the catalog section")
+    parser.add_argument("--page-tables", type=int, default=10_000, help="tables of the page section")
     parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave out the peers, and the last release in the shapes and age sections")
     options = parser.parse_args()
     profile = levada.BINARY.parent.name

@@ -136,11 +136,10 @@ def check_both_themes(view, picture):
         view.check(name)
 
 
-def pad_to_10000_tables(route):
-    """Adds healthy tables to the node's response, because so many real ones take minutes."""
+def claim_10000_tables(route):
+    """Changes only the totals of the node's response, because so many real tables take minutes."""
     mirror = route.fetch().json()
-    added = [{**mirror["tables"][0], "table": f"public.part_{number}"} for number in range(len(mirror["tables"]), 10_000)]
-    route.fulfill(json={**mirror, "tables": added + mirror["tables"]})
+    route.fulfill(json={**mirror, "totals": {**mirror["totals"], "selected": 10_000}})
 
 
 def test_the_page_leads_from_one_stopped_table_to_its_remedy(server, node, scratch, browser):
@@ -169,14 +168,12 @@ def test_the_page_leads_from_one_stopped_table_to_its_remedy(server, node, scrat
     expect(page.locator("svg.chart") if PICTURES else page.get_by_role("heading", name=re.compile("^(Lag|Written)$"))).to_have_count(2)
     check_both_themes(view, "mirror")
 
-    page.route(f"**/v1/pipelines/{name}", pad_to_10000_tables)
-    expect(page.get_by_text("50 of 10,000")).to_be_visible()
-    expect(names).to_have_count(50)
-    page.get_by_role("button", name="Show 200 more").click()
-    expect(names).to_have_count(250)
-    expect(names.first).to_have_text("public.zones")
-    page.get_by_label("Find a table").fill("PART_9999")
-    expect(names).to_have_text(["public.part_9999"])
+    page.route(f"**/v1/pipelines/{name}?tables=50", claim_10000_tables)
+    expect(page.get_by_text(f"{tables} of 10,000")).to_be_visible()
+    with page.expect_request(f"**/v1/pipelines/{name}?tables=250"):
+        page.get_by_role("button", name="Show 200 more").click()
+    page.get_by_label("Find a table").fill("STOCK_007")
+    expect(names).to_have_text(["public.stock_007"])
     page.get_by_label("Find a table").fill("")
     page.get_by_role("button", name="Stopped 1").click()
     expect(names).to_have_text(["public.zones"])

@@ -10,7 +10,9 @@ from test_ui import HOSTILE, browser, make_topic, view, write  # noqa: F401 (fix
 ROW = [{"field": "id", "type": "int64"}, {"field": "note", "type": "string"},
        {"field": "total", "type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}},
        {"field": "day", "type": "int32", "name": "io.debezium.time.Date"}]
-SCHEMA = {"type": "struct", "fields": [{"field": side, "type": "struct", "fields": ROW} for side in ("before", "after")]}
+SCHEMA = {"type": "struct", "fields": [*({"field": side, "type": "struct", "fields": ROW} for side in ("before", "after")),
+                                       {"field": "source", "type": "struct", "fields": [{"field": "table", "type": "string"}]},
+                                       {"field": "op", "type": "string"}]}
 
 
 def update(before, after):

@@ -5,6 +5,7 @@ use crate::{
     databases::Databases,
     error::{ErrorKind, Pending, PipelineError},
     log_admin::LogAdmin,
+    overview::Surveys,
     repair_runs::Runs,
 };
 use levada_connect::{herder::HerderHandle, request_timeout, schemas::SchemaRegistry};
@@ -24,6 +25,8 @@ pub struct PipelineState {
     pub(crate) deleted_sources: parking_lot::Mutex<Vec<(Config, Option<Instant>)>>,
     /// The runs of `levada repair`.
     pub(crate) repairs: Runs,
+    /// What the overviews of pipelines are served from.
+    pub(crate) surveys: Surveys,
 }
 
 impl PipelineState {
@@ -34,6 +37,7 @@ impl PipelineState {
             changing: Mutex::default(),
             deleted_sources: parking_lot::Mutex::default(),
             repairs: Runs::default(),
+            surveys: Surveys::default(),
         }
     }
 

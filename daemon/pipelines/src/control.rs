@@ -4,7 +4,7 @@ use crate::{
     error::{Pending, Result, or_absent},
     explanation::ConnectorReports,
     settings::Patch,
-    v1::Problem,
+    v1::{Problem, VerificationSummary},
 };
 use levada_connector_api::{Config, Progress, TaskState};
 use levada_monitor::{
@@ -13,7 +13,7 @@ use levada_monitor::{
 };
 use levada_reconciler::{ChangedTable, CopyFreshness, ResyncRequest};
 use levada_verify::{Report, Request};
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use std::collections::BTreeMap;
 
 /// A change of one connector. It may hold passwords, so it has no `Debug` (invariant 12).
@@ -63,6 +63,11 @@ pub struct Health {
     pub(crate) circumstances: Circumstances,
     /// The causes and then the findings.
     pub(crate) problems: Vec<Problem>,
+    pub(crate) lag: Option<u64>,
+    pub(crate) unsent_dead_letters: Option<u64>,
+    pub(crate) verification: Option<VerificationSummary>,
+    /// Present during a snapshot.
+    pub(crate) progress: Option<IgnoredAny>,
 }
 
 impl Health {

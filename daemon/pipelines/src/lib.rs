@@ -20,6 +20,7 @@ mod log_admin;
 mod members;
 pub mod mirror;
 mod mirror_name;
+pub mod overview;
 mod pause;
 pub mod pipeline;
 mod removal;

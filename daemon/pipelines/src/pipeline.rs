@@ -15,6 +15,7 @@ use crate::{
 use levada_bus::BoxFuture;
 use levada_connect::herder::Precondition;
 use levada_connector_api::Remedy;
+use std::collections::BTreeSet;
 
 /// The pipeline of a change, which must not miss a connector that was just created.
 async fn current(cx: &Context, name: &str) -> Result<Members> {
@@ -41,13 +42,19 @@ pub fn get<'a>(cx: &'a Context, name: &'a str) -> Pending<'a, Versioned<Pipeline
     Box::pin(async move {
         let members = Members::find(cx, name)?;
         let topics = cx.log.topics().await.unwrap_or_default();
-        let mut pipeline = Box::pin(status::of_pipeline(cx, &members, &topics)).await;
-
-        let mut paused = members.sink_names();
-        paused.retain(|sink| pause::is_paused(cx, sink));
-        pipeline.notes = pause::consequences(cx, &members, &paused).await.1;
+        let pipeline = with_notes(cx, &members, &topics).await;
         Ok(revision::versioned(&members, pipeline))
     })
+}
+
+/// `existing` has the names of all topics.
+pub(crate) async fn with_notes(cx: &Context, members: &Members, existing: &BTreeSet<String>) -> Pipeline {
+    let mut pipeline = Box::pin(status::of_pipeline(cx, members, existing)).await;
+
+    let mut paused = members.sink_names();
+    paused.retain(|sink| pause::is_paused(cx, sink));
+    pipeline.notes = pause::consequences(cx, members, &paused).await.1;
+    pipeline
 }
 
 /// Pauses the sinks. The source keeps running, so that its database need not retain a log.

@@ -94,11 +94,8 @@ async fn observe(
 ) -> (Pipeline, String) {
     let source = members.source_name();
 
-    let of_source = health(cx, &source).await;
-    let mut of_sinks = Vec::new();
-    for sink in members.sink_names() {
-        of_sinks.push(health(cx, &sink).await);
-    }
+    let healths = healths(cx, members).await;
+    let sink_names = members.sink_names();
 
     let SourceFacts { mut facts, mut copies, activity, topic_records } = source_facts(cx, &source, reads).await;
     facts.source_reports = cx.monitor.reports(&source);
@@ -106,12 +103,12 @@ async fn observe(
 
     let topics: Vec<_> = existing.iter().filter(|topic| members.has_topic(topic)).cloned().collect();
     let mut tables = BTreeMap::new();
-    for sink in &of_sinks {
-        add_sink_facts(&mut facts, cx, members, &sink.name, &copies);
-        facts.sink_reports = cx.monitor.reports(&sink.name);
+    for sink in &sink_names {
+        add_sink_facts(&mut facts, cx, members, sink, &copies);
+        facts.sink_reports = cx.monitor.reports(sink);
 
         let mut found = tables_of(&facts, members, &topics);
-        found.retain(|table| table.topic.as_ref().is_none_or(|topic| members.is_read_by(&sink.name, topic)));
+        found.retain(|table| table.topic.as_ref().is_none_or(|topic| members.is_read_by(sink, topic)));
         for table in found {
             table_summary::merge(&mut tables, table);
         }
@@ -132,7 +129,7 @@ async fn observe(
         tables.entry(table.table.clone()).or_insert(table);
     }
 
-    copies.retain(|copy| of_sinks.iter().any(|sink| sink.name == copy.sink));
+    copies.retain(|copy| sink_names.contains(&copy.sink));
     table_summary::set_completeness(&mut tables, &copies);
     if let Some(wiring) = members.wiring_of(&source) {
         table_summary::mark_removed(&mut tables, &wiring.config);
@@ -141,29 +138,15 @@ async fn observe(
         }
     }
 
-    let healths = || [&of_source].into_iter().chain(&of_sinks);
-    let states = healths().map(|health| health.state).chain(reads.failure.is_some().then_some(HealthState::Stalled));
-
-    let failures = reads.failure.iter().map(ToString::to_string).collect();
-    let unread = Health { name: source.clone(), causes: failures, ..Health::default() };
-    let explanations = explain(&healths().chain([&unread]).map(Health::reports).collect::<Vec<_>>());
-    let lines = healths().flat_map(|health| health.causes.iter().map(move |cause| format!("{}: {cause}", health.name)));
-    let causes = lines.chain(unread.causes).collect();
-
-    let shown =
-        |member: &Member| connector(cx, members, member, &copies, healths().find(|health| health.name == member.name));
+    let shown = |member: &Member| connector(cx, members, member, &copies);
     let sinks: Vec<_> = members.sinks.iter().map(shown).collect();
     let is_retired = members.mirror.as_ref().is_some_and(|mirror| cx.monitor.facts(&mirror.sink()).is_retired());
     let slot = members.source.as_ref().and_then(|source| cx.databases().slot(&source.config));
     let gauge = slot.and_then(|slot| facts.progress.gauges.iter().find(|gauge| gauge.name == slot.gauge()));
 
-    let pipeline = Pipeline {
+    let mut pipeline = Pipeline {
         name: members.name.clone(),
         kind: members.kind,
-        health: HealthState::worst(states).name().to_owned(),
-        causes,
-        explanations,
-        problems: healths().flat_map(causes_of).cloned().collect(),
         activity: if is_retired { Activity::Retired } else { activity },
         source: members.source.as_ref().map(shown),
         lag: sinks.iter().filter_map(|sink| sink.lag).max(),
@@ -171,10 +154,41 @@ async fn observe(
         applications: applications_of(&cx.monitor, &source),
         topics,
         slot_bytes: gauge.and_then(|gauge| u64::try_from(gauge.value).ok()),
-        notes: Vec::new(),
         tables: tables.into_values().collect(),
+        ..Pipeline::default()
     };
+    set_healths(&mut pipeline, &healths, reads.failure.as_ref());
     (pipeline, std::mem::take(&mut facts.progress.phase))
+}
+
+/// The healths of a pipeline's connectors, beginning with its source.
+pub(crate) async fn healths(cx: &Context, members: &Members) -> Vec<Health> {
+    let mut healths = vec![health(cx, &members.source_name()).await];
+    for sink in members.sink_names() {
+        healths.push(health(cx, &sink).await);
+    }
+    healths
+}
+
+/// Sets all that follows from those `healths`, and from the `failure` of another read.
+pub(crate) fn set_healths(pipeline: &mut Pipeline, healths: &[Health], failure: Option<&PipelineError>) {
+    let states = healths.iter().map(|health| health.state).chain(failure.map(|_| HealthState::Stalled));
+    HealthState::worst(states).name().clone_into(&mut pipeline.health);
+    pipeline.problems = healths.iter().flat_map(causes_of).cloned().collect();
+
+    let source = healths.first().map(|source| source.name.clone()).unwrap_or_default();
+    let unread = Health { name: source, causes: Vec::from_iter(failure.map(ToString::to_string)), ..Health::default() };
+    pipeline.explanations = explain(&healths.iter().chain([&unread]).map(Health::reports).collect::<Vec<_>>());
+
+    let lines =
+        healths.iter().flat_map(|health| health.causes.iter().map(move |cause| format!("{}: {cause}", health.name)));
+    pipeline.causes = lines.chain(unread.causes).collect();
+
+    for connector in pipeline.source.iter_mut().chain(&mut pipeline.sinks) {
+        let Some(health) = healths.iter().find(|health| health.name == connector.name) else { continue };
+        health.state.name().clone_into(&mut connector.health);
+        connector.unsent_dead_letters = health.unsent_dead_letters;
+    }
 }
 
 /// The tables of a mirror for a decision. Their states do not depend on the healths, and no read may fail.
@@ -266,13 +280,8 @@ fn verification(cx: &Context, sink: &str) -> Option<VerificationSummary> {
     })
 }
 
-fn connector(
-    cx: &Context,
-    members: &Members,
-    member: &Member,
-    copies: &[CopyFreshness],
-    health: Option<&Health>,
-) -> PipelineConnector {
+/// A connector without its health.
+fn connector(cx: &Context, members: &Members, member: &Member, copies: &[CopyFreshness]) -> PipelineConnector {
     let own_lag = |lags: BTreeMap<String, u64>| {
         lags.iter().filter(|(topic, _)| members.has_topic(topic)).map(|(_, lag)| lag).sum()
     };
@@ -281,12 +290,12 @@ fn connector(
         name: member.name.clone(),
         class: member.config.get("connector.class").cloned().unwrap_or_default(),
         address: address(cx, member),
-        health: health.map(|health| health.state.name().to_owned()).unwrap_or_default(),
         lag: lags(cx, &member.name).map(own_lag),
         shared_with: member.shared_with.clone(),
         current_as_of_ms: times.min().flatten(),
         can_verify: member.profile.can_verify,
         verification: verification(cx, &member.name),
+        ..PipelineConnector::default()
     }
 }
 

@@ -91,7 +91,13 @@ pub(crate) async fn resend(
     let choice = match (body.all, body.error, body.letters) {
         (true, None, None) => Choice::All,
         (false, Some(error), None) => Choice::Error(error),
-        (false, None, Some(letters)) => Choice::Records(letters.into_iter().map(change).collect::<Result<_>>()?),
+        (false, None, Some(letters)) => {
+            let mut changes = Vec::new();
+            for letter in letters {
+                changes.push(change(&rest, &queue, letter).await?);
+            }
+            Choice::Records(changes)
+        }
         _ => {
             let text = "select the records with one of \"all\": true, \"error\": ID, \"letters\": [{\"partition\", \"offset\"}]";
             return Err(RestError::bad_request(text));
@@ -120,7 +126,7 @@ pub(crate) async fn resend(
     Ok((status, audit::dry_run(dry_run), Json(resend)).into_response())
 }
 
-fn change(mut letter: Map<String, Value>) -> Result<RecordEdit> {
+async fn change(rest: &RestState, queue: &str, mut letter: Map<String, Value>) -> Result<RecordEdit> {
     let mut change = RecordEdit::default();
     let number = |value: Option<Value>, name: &str| {
         let number = value.as_ref().and_then(Value::as_i64);
@@ -130,9 +136,19 @@ fn change(mut letter: Map<String, Value>) -> Result<RecordEdit> {
     change.offset = number(letter.remove("offset"), "offset")?;
     change.key = letter.remove("key").as_ref().map(body::bytes).transpose()?;
     change.value = letter.remove("value").as_ref().map(body::bytes).transpose()?;
+
+    if let Some(edited) = letter.remove("decoded_value") {
+        let edited = edited.as_str().filter(|_| change.value.is_none());
+        let edited = edited.ok_or_else(|| {
+            RestError::bad_request("\"decoded_value\" must be JSON in a string, and replaces \"value\"")
+        })?;
+        let bytes = rest.admin.dead_letters.corrected_value(queue, change.partition, change.offset, edited).await?;
+        change.value = Some(Some(bytes));
+    }
+
     match letter.keys().next() {
         Some(unknown) => {
-            let known = "partition, offset, key, value";
+            let known = "partition, offset, key, value, decoded_value";
             Err(RestError::bad_request(format!(
                 "Unrecognized field \"{unknown}\" in \"letters\"; expected one of {known}"
             )))

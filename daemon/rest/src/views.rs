@@ -19,8 +19,8 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 
 const READABLE: &str = "one whose output DuckDB can read: Parquet or JSON files, or Iceberg tables with a preset";
 
-/// The parameters of [`Options`].
-const PARAMETERS: [&str; 3] = ["as_of", "rows", "unite_schemas"];
+/// The parameters of [`Options`], and the one that selects a single view.
+const PARAMETERS: [&str; 4] = ["as_of", "rows", "unite_schemas", "table"];
 
 /// The value of `as_of`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,6 +135,10 @@ pub(crate) async fn of_sink(
     let views = SinkFiles::views(&rest.monitor, name, source).await?;
     let views = views.ok_or_else(|| RestError::not_found(format!("Connector {name} is not {READABLE}")))?;
     let views = views.uniting_schemas(unites_schemas);
+    let views = match query.first("table") {
+        Some(table) => views.only(table),
+        None => views,
+    };
 
     let mut moment = None;
     let script = match (as_of, rows) {
@@ -195,7 +199,7 @@ pub(crate) async fn of_pipeline(
         return Err(RestError::new(StatusCode::CONFLICT, format!("{subject} {READABLE}")));
     };
 
-    if options != Options::default() {
+    if options != Options::default() || query.first("table").is_some() {
         let given: Vec<_> = PARAMETERS.into_iter().filter_map(|name| Some((name, query.first(name)?))).collect();
         script = control.views(&script.sink, source.as_deref(), &given).await?;
 

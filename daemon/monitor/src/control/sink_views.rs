@@ -33,6 +33,12 @@ impl SinkViews {
         Self { unites_schemas, ..self }
     }
 
+    /// Only the view of the table, or else of the topic, with this name.
+    pub fn only(mut self, name: &str) -> Self {
+        self.folders.retain(|folder| folder.table.as_ref().unwrap_or(&folder.topic) == name);
+        self
+    }
+
     /// The views that read whatever the sink has written.
     pub fn latest(self) -> ViewScript {
         self.script(Subject::Present)

@@ -93,6 +93,7 @@ pub(super) fn plan(facts: &Facts, max_deletes: Option<u64>, tried: &[RepairItem]
 
     plan.lines = wording::lines(&plan.items, max_deletes);
     plan.advice = wording::advice(&facts.pipeline, !plan.items.is_empty(), max_deletes, needed_limit);
+    plan.needed_max_deletes = needed_limit;
     for Health { name, state, .. } in &facts.healths {
         plan.connectors.push(RepairedConnector { name: name.clone(), health: state.name().to_owned() });
     }

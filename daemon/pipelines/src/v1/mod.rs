@@ -4,6 +4,7 @@ mod connectors;
 mod cutover;
 mod explanations;
 mod mirrors;
+mod overviews;
 mod pipelines;
 mod repairs;
 
@@ -14,6 +15,7 @@ pub use mirrors::{
     Mirror, MirrorConnector, MirrorEdit, MirrorEditPlan, MirrorEffect, MirrorEffectKind, MirrorFinding,
     MirrorMigration, MirrorPlan, MirrorRemoval, MirrorRequest, MirrorSettings, MirrorSource, PlannedTable,
 };
+pub use overviews::{TableSelection, TableTotals};
 pub use pipelines::{
     ColumnState, Confirmation, ConfirmationKind, DeletedConnector, ObjectKind, Pipeline, PipelineConnector,
     PipelineEdit, PipelineEditPlan, PipelineKind, PipelineRemoval, PipelineSettings, PipelineStateChange, RemovalItem,

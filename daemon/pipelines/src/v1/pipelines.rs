@@ -1,6 +1,6 @@
 //! Bodies of `/v1/pipelines` and `/v1/leftovers`.
 
-use super::{Explanation, MirrorEffect, MirrorFinding, Problem, VerificationSummary};
+use super::{Explanation, MirrorEffect, MirrorFinding, Problem, TableTotals, VerificationSummary};
 use levada_connector_api::Activity;
 use levada_monitor::applications::ApplicationStatus;
 use levada_reconciler::TableStatus;
@@ -58,6 +58,9 @@ pub struct Pipeline {
     pub notes: Vec<String>,
     /// The source's tables. A source without tables has one entry for each topic.
     pub tables: Vec<TableStatus>,
+    /// Only in an overview, whose `tables` and `topics` are not all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub totals: Option<TableTotals>,
 }
 
 /// The source or a sink of a pipeline.
@@ -82,6 +85,9 @@ pub struct PipelineConnector {
     pub can_verify: bool,
     /// The result of a sink's last verification.
     pub verification: Option<VerificationSummary>,
+    /// The records in a sink's dead letter queue that have not been resent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unsent_dead_letters: Option<u64>,
 }
 
 /// The response of `PUT /v1/pipelines/{pipeline}/pause` and of `PUT /v1/pipelines/{pipeline}/resume`.

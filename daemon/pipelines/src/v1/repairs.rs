@@ -48,6 +48,9 @@ pub struct RepairPlan {
     pub manual: Vec<ManualProblem>,
     /// The `levada repair` commands that would correct something.
     pub advice: Vec<Step>,
+    /// The limit on deletes with which a repair would correct more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub needed_max_deletes: Option<u64>,
     /// The health of each connector, beginning with the source.
     pub connectors: Vec<RepairedConnector>,
 }

@@ -30,7 +30,7 @@ pub(crate) use groups::{GroupEntry, GroupOffset, GroupView, MoveTo, MovedOffset}
 pub use internal_topics::InternalTopics;
 pub use lag_history::LagHistory;
 pub(crate) use records::{Cursor, NewRecord, Query, Start, Written};
-pub use records::{Format, FoundRecord, Page, Part, readable};
+pub use records::{Format, FoundRecord, JsonReader, Page, Part};
 pub use services::{AdminOptions, AdminServices};
 pub use sizes::{Size, Sizes};
 pub use topics::{NewTopic, TopicPartition};

@@ -8,25 +8,37 @@ use crate::{
     extract::{JsonBody, Params, Query},
     v1::{
         Pipeline, PipelineEdit, PipelineEditPlan, PipelineRemoval, PipelineRepair, PipelineSettings,
-        PipelineStateChange, RepairRequest,
+        PipelineStateChange, RepairRequest, TableSelection,
     },
 };
 use axum::{
     Json,
     http::{HeaderMap, StatusCode},
 };
-use levada_pipelines::{Context, pipeline, repair};
+use levada_pipelines::{Context, overview, pipeline, repair};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
+/// The tables of an overview, if the request asks for one.
+fn selection(query: &Query) -> Result<Option<TableSelection>> {
+    let text = |name| query.first(name).map(str::to_owned);
+    Ok(query.number("tables")?.map(|limit| TableSelection { limit, state: text("state"), find: text("find") }))
+}
+
 /// `GET /v1/pipelines`.
-pub(crate) async fn list(cx: Context) -> Json<Vec<Pipeline>> {
-    Json(pipeline::list(&cx).await)
+pub(crate) async fn list(cx: Context, query: Query) -> Result<Json<Vec<Pipeline>>> {
+    Ok(Json(match selection(&query)? {
+        Some(selection) => overview::list(&cx, &selection).await,
+        None => pipeline::list(&cx).await,
+    }))
 }
 
 /// `GET /v1/pipelines/{pipeline}`.
-pub(crate) async fn get(cx: Context, params: Params) -> Result<Tagged<Pipeline>> {
-    Ok(tagged(pipeline::get(&cx, params.get(0)).await?))
+pub(crate) async fn get(cx: Context, params: Params, query: Query) -> Result<Tagged<Pipeline>> {
+    Ok(tagged(match selection(&query)? {
+        Some(selection) => overview::get(&cx, params.get(0), &selection).await?,
+        None => pipeline::get(&cx, params.get(0)).await?,
+    }))
 }
 
 /// `PUT /v1/pipelines/{pipeline}/pause`.

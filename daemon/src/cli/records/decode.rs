@@ -14,7 +14,7 @@ use reqwest::Method;
 use std::collections::HashMap;
 
 /// Maximum records in one request.
-const PAGE: usize = 200;
+const PAGE: usize = 500;
 /// Maximum characters of a key or value.
 const MAX_CHARS: &str = "16000000";
 /// The format of a key or value that no converter has read.

@@ -5,13 +5,14 @@ use crate::cli::{CliError, output::say};
 use bytes::Bytes;
 use levada_expressions::{Condition, RecordView};
 use levada_kafka_wire::records::Record;
-use levada_rest::admin::readable;
+use levada_rest::admin::JsonReader;
 use levada_telemetry::plural::counted;
 use serde_json::Value as Json;
 
 /// A compiled condition. It reports the records that it could not evaluate, which do not match.
 pub(super) struct Filter {
     condition: Condition,
+    json: JsonReader,
     failures: u64,
 }
 
@@ -19,7 +20,7 @@ impl Filter {
     pub(super) fn compile(expression: &str) -> Result<Self, CliError> {
         let condition =
             Condition::compile(expression).map_err(|error| CliError::config(format!("--filter: {error}")))?;
-        Ok(Self { condition, failures: 0 })
+        Ok(Self { condition, json: JsonReader::default(), failures: 0 })
     }
 
     pub(super) fn matches(
@@ -29,8 +30,9 @@ impl Filter {
         record: &Record,
         operands: Option<&Operands>,
     ) -> bool {
-        let key = as_json(operands.and_then(|operands| operands.key.as_ref()).or(record.key.as_ref()));
-        let value = as_json(operands.and_then(|operands| operands.value.as_ref()).or(record.value.as_ref()));
+        let key = as_json(&self.json, operands.and_then(|operands| operands.key.as_ref()).or(record.key.as_ref()));
+        let value =
+            as_json(&self.json, operands.and_then(|operands| operands.value.as_ref()).or(record.value.as_ref()));
         let headers = record.headers.iter().map(|header| {
             let text = header.value.as_ref().map(|value| String::from_utf8_lossy(value).into_owned());
             (String::from_utf8_lossy(&header.key).into_owned(), Json::from(text))
@@ -61,7 +63,7 @@ impl Filter {
 }
 
 /// JSON without `JsonConverter`'s envelope; anything else is a string.
-fn as_json(bytes: Option<&Bytes>) -> Json {
+fn as_json(reader: &JsonReader, bytes: Option<&Bytes>) -> Json {
     let Some(bytes) = bytes else { return Json::Null };
-    serde_json::from_slice(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), readable)
+    reader.read(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes).into())
 }

@@ -5,7 +5,10 @@ use super::{
     marks_log::MarksTopic,
     record::{self, DeadLetter},
 };
-use crate::admin::{AdminError, ClusterAdmin, Cursor, Format, InternalTopics, Result, records::Span};
+use crate::admin::{
+    AdminError, ClusterAdmin, Cursor, Format, InternalTopics, Result,
+    records::{Contents, Span},
+};
 use levada_converters::BuiltinRegistry;
 use levada_env::{Instant, time::Duration};
 use levada_kafka_wire::records::Record;
@@ -97,6 +100,30 @@ impl DeadLetterQueues {
         marks: Arc<MarksTopic>,
     ) -> Self {
         Self { cluster, internal, schemas, marks }
+    }
+
+    /// The bytes for a record's value, from the readable form that a user has `edited`.
+    pub(crate) async fn corrected_value(
+        &self,
+        queue: &str,
+        partition: i32,
+        offset: i64,
+        edited: &str,
+    ) -> Result<Vec<u8>> {
+        self.internal.may_read(queue)?;
+        let missing = || record::missing(partition, offset);
+
+        let bounds = self.cluster.partition_bounds(queue).await?;
+        if !bounds.iter().any(|(known, start, end)| *known == partition && (*start..*end).contains(&offset)) {
+            return Err(missing());
+        }
+
+        let mut found = None;
+        let each = |record| found.replace(record).is_none();
+        self.cluster.read_span(&queue.into(), Span { partition, from: offset, to: offset + 1 }, None, each).await?;
+
+        let format = Format::parse("", false, self.schemas.as_ref())?;
+        Contents::new(&format, &format, queue, &found.ok_or_else(missing)?).corrected_value(edited)
     }
 
     /// Reads a page of a queue. A queue whose topic does not exist is empty.

@@ -1,8 +1,8 @@
 //! A dead letter record: the original record, and the failure that Connect's headers describe.
 
 use crate::admin::{
-    Format, Part,
-    records::{FoundHeader, NewRecord},
+    AdminError, Format, Part,
+    records::{Content, Contents, FoundHeader, NewRecord},
 };
 use levada_kafka_wire::records::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
@@ -126,11 +126,11 @@ pub(super) fn shown(
     sent: bool,
     max_chars: usize,
 ) -> DeadLetter {
-    let read = |bytes: Option<&bytes::Bytes>| format.read_decoded(topic, bytes, max_chars);
+    let contents = Contents::new(format, format, topic, record);
     let Failure { id, exception, stage, message } = failure(record);
     let header = |header: &RecordHeader| FoundHeader {
         name: String::from_utf8_lossy(&header.key).into_owned(),
-        value: read(header.value.as_ref()),
+        value: header.value.as_ref().map(|bytes| Content::new(format, topic, bytes).decoded_part(max_chars)),
     };
     DeadLetter {
         partition,
@@ -143,11 +143,16 @@ pub(super) fn shown(
         trace: text(record, "exception.stacktrace"),
         task: text(record, "task.id"),
         origin: origin(record),
-        key: read(record.key.as_ref()),
-        value: read(record.value.as_ref()),
+        key: contents.key.as_ref().map(|key| key.decoded_part(max_chars)),
+        value: contents.decoded_value(max_chars),
         headers: own_headers(record).map(header).collect(),
         sent,
     }
+}
+
+/// The error for a position at which a queue has no record.
+pub(super) fn missing(partition: i32, offset: i64) -> AdminError {
+    AdminError::NotFound(format!("there is no dead letter record at partition {partition}, offset {offset}"))
 }
 
 /// The value of the [`SENT_FROM`] header for a position in a queue.

@@ -465,9 +465,7 @@ fn spans(choice: &Choice, queue: &[(i32, i64, i64)]) -> Result<Vec<Span>> {
     let span = |letter: &RecordEdit| {
         let RecordEdit { partition, offset, .. } = letter;
         let known = queue.iter().any(|(known, start, end)| known == partition && (start..end).contains(&offset));
-        let missing = || {
-            AdminError::NotFound(format!("there is no dead letter record at partition {partition}, offset {offset}"))
-        };
+        let missing = || record::missing(*partition, *offset);
         known.then_some(Span { partition: *partition, from: *offset, to: offset + 1 }).ok_or_else(missing)
     };
     letters.iter().map(span).collect()

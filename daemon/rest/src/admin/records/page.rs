@@ -4,6 +4,7 @@
 //! stops after [`SCAN_TIMEOUT`], reports its progress, and returns a cursor from which to resume.
 
 use super::{
+    content::{Content, Contents},
     part::{Part, contains},
     query::{Cursor, Query, Start},
     span::Span,
@@ -370,6 +371,7 @@ struct Filter<'a> {
     search: Option<Vec<u8>>,
     /// Maximum characters of a key or value.
     max_chars: usize,
+    header_format: Format,
 }
 
 impl<'a> Filter<'a> {
@@ -378,27 +380,23 @@ impl<'a> Filter<'a> {
         let search = search.map(|text| text.to_ascii_lowercase().into_bytes());
         // Each partition may hold a full page before the merge.
         let max_chars = query.max_chars.min(MAX_TOTAL_CHARS / (query.limit * partitions).max(1));
-        Self { topic, query, search, max_chars }
+        Self { topic, query, search, max_chars, header_format: Format::default() }
     }
 
     fn take(&self, partition: i32, record: &Record, progress: &mut LookedAt) -> Option<FoundRecord> {
         let query = self.query;
-        if let Some(wanted) = &query.key {
-            let key = record.key.as_ref()?;
-            let is_same = |part: Part| part.text == *wanted || part.decoded.as_ref() == Some(wanted);
-            if **key != *wanted.as_bytes()
-                && !query.key_format.read_decoded(self.topic, Some(key), 10_000).is_some_and(is_same)
-            {
-                return None;
-            }
-        }
-        if let Some(wanted) = &self.search
-            && !self.is_found(record, wanted)
-        {
+        let contents = Contents::new(&query.key_format, &query.value_format, self.topic, record);
+
+        if query.key.as_ref().is_some_and(|wanted| !contents.key.as_ref().is_some_and(|key| key.is_key(wanted))) {
             return None;
         }
-        match query.filter.as_ref().map_or(Ok(true), |condition| self.evaluate(condition, partition, record)) {
-            Ok(matches) => matches.then(|| self.shown(partition, record)),
+        if self.search.as_ref().is_some_and(|wanted| !is_found(record, &contents, wanted)) {
+            return None;
+        }
+
+        let evaluate = |condition| self.evaluate(condition, partition, record, &contents);
+        match query.filter.as_ref().map_or(Ok(true), evaluate) {
+            Ok(matches) => matches.then(|| self.shown(partition, record, &contents)),
             // A tombstone has no fields, which is not worth a warning.
             Err(_) if record.value.is_none() => None,
             Err(error) => {
@@ -409,53 +407,57 @@ impl<'a> Filter<'a> {
         }
     }
 
-    fn evaluate(&self, condition: &Condition, partition: i32, record: &Record) -> Result<bool, ExpressionError> {
-        let Self { topic, query, .. } = *self;
+    fn evaluate(
+        &self,
+        condition: &Condition,
+        partition: i32,
+        record: &Record,
+        contents: &Contents<'_>,
+    ) -> Result<bool, ExpressionError> {
         let header = |header: &RecordHeader| {
             let value = header.value.as_deref().map(String::from_utf8_lossy);
             (String::from_utf8_lossy(&header.key).into_owned(), serde_json::Value::from(value))
         };
+        let key = contents.key.as_ref().map(Content::operand).unwrap_or_default();
+        let value = contents.value.as_ref().map(Content::operand).unwrap_or_default();
+
         condition.matches(&RecordView {
-            topic,
+            topic: self.topic,
             partition: Some(partition),
             timestamp: Some(record.timestamp).filter(|millis| *millis >= 0),
-            key: &query.key_format.operand(topic, record.key.as_ref()),
-            value: &query.value_format.operand(topic, record.value.as_ref()),
+            key: &key,
+            value: &value,
             headers: &record.headers.iter().map(header).collect::<Vec<_>>(),
         })
     }
 
-    fn shown(&self, partition: i32, record: &Record) -> FoundRecord {
+    fn shown(&self, partition: i32, record: &Record, contents: &Contents<'_>) -> FoundRecord {
         let Self { topic, query, max_chars, .. } = *self;
         let header = |header: &RecordHeader| FoundHeader {
             name: String::from_utf8_lossy(&header.key).into_owned(),
-            value: Format::default().read(topic, header.value.as_ref(), max_chars),
+            value: self.header_format.read(topic, header.value.as_ref(), max_chars),
         };
-        let read = if query.decode { Format::read_decoded } else { Format::read };
+        let read = |content: &Content<'_>| {
+            if query.decode { content.decoded_part(max_chars) } else { content.part(max_chars) }
+        };
+
         FoundRecord {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: read(&query.key_format, topic, record.key.as_ref(), max_chars),
-            value: read(&query.value_format, topic, record.value.as_ref(), max_chars),
+            key: contents.key.as_ref().map(read),
+            value: if query.decode { contents.decoded_value(max_chars) } else { contents.value.as_ref().map(read) },
             headers: record.headers.iter().map(header).collect(),
             precedes_rule: false,
         }
     }
+}
 
-    fn is_found(&self, record: &Record, wanted: &[u8]) -> bool {
-        let raw = |bytes: &Option<bytes::Bytes>| bytes.as_ref().is_some_and(|bytes| contains(bytes, wanted));
-        let read = |format: &Format, bytes: &Option<bytes::Bytes>| {
-            let part = || format.read(self.topic, bytes.as_ref(), usize::MAX);
-            bytes.as_ref().is_some_and(|bytes| format.converts(bytes))
-                && part().is_some_and(|part| contains(part.text.as_bytes(), wanted))
-        };
-        raw(&record.value)
-            || raw(&record.key)
-            || record.headers.iter().any(|header| contains(&header.key, wanted) || raw(&header.value))
-            || read(&self.query.value_format, &record.value)
-            || read(&self.query.key_format, &record.key)
-    }
+fn is_found(record: &Record, contents: &Contents<'_>, wanted: &[u8]) -> bool {
+    let is_in_header = |header: &RecordHeader| {
+        contains(&header.key, wanted) || header.value.as_ref().is_some_and(|value| contains(value, wanted))
+    };
+    record.headers.iter().any(is_in_header) || contents.value.iter().chain(&contents.key).any(|it| it.contains(wanted))
 }
 
 #[cfg(test)]

@@ -1,11 +1,14 @@
 //! Decodes keys, values and headers to strings with the converters, and reports why that failed.
 
-use super::readable;
+use super::{
+    content::Content,
+    json_reader::{JsonReader, json_converter},
+};
 use crate::admin::AdminError;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use levada_connector_api::{Config, Schema, Value};
-use levada_converters::{BuiltinRegistry, Converter, JsonConverter, SchemaAndValue};
+use levada_converters::{BuiltinRegistry, ConvertError, Converter, JsonConverter, SchemaAndValue};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -26,10 +29,13 @@ pub struct Part {
     /// On request, for content with a schema: the payload as JSON, with decimals as numbers and times in ISO 8601.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decoded: Option<String>,
+    /// For a change event with columns that the database did not send: `decoded` without them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_sent: Option<String>,
 }
 
 /// How keys or values are read.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Format {
     /// The requested name; empty for auto-detection.
     name: String,
@@ -37,6 +43,40 @@ pub struct Format {
     converters: Vec<Arc<dyn Converter>>,
     /// Whether the converter may wait for a schema.
     waits: bool,
+    schemas: Option<BuiltinRegistry>,
+    json: Arc<JsonReader>,
+    /// Writes [`Part::text`].
+    plain: Arc<JsonConverter>,
+}
+
+impl Default for Format {
+    fn default() -> Self {
+        let plain = Arc::new(json_converter(false));
+        Self { name: String::new(), converters: Vec::new(), waits: false, schemas: None, json: Arc::default(), plain }
+    }
+}
+
+/// What a converter has read.
+pub(super) struct Typed {
+    pub read: SchemaAndValue,
+    /// The converter's class.
+    class: String,
+    /// The id in the registry, if the bytes name one.
+    pub schema_id: Option<i32>,
+}
+
+impl Typed {
+    /// The value of [`Part::format`].
+    pub(super) fn format_name(&self) -> String {
+        short(&self.class)
+    }
+
+    /// Whether it is only a string, or bytes without a meaning.
+    pub(super) fn is_opaque(&self) -> bool {
+        let Some(schema) = &self.read.schema else { return true };
+        matches!(self.read.value, Value::String(_))
+            || (matches!(self.read.value, Value::Bytes(_)) && schema.name.is_none())
+    }
 }
 
 impl std::fmt::Debug for Format {
@@ -64,7 +104,7 @@ impl Format {
         if name.is_empty() || name.eq_ignore_ascii_case("auto") {
             let converters =
                 WITH_REGISTRY.into_iter().filter_map(|class| schemas.and_then(|_| make(class).ok())).collect();
-            return Ok(Self { name: String::new(), converters, waits: true });
+            return Ok(Self { converters, waits: true, ..Self::with(schemas) });
         }
         let known: Vec<_> = levada_converters::converters().into_iter().filter(|info| info.converter).collect();
         let is_named = |class: &str| {
@@ -76,82 +116,96 @@ impl Format {
             return Err(AdminError::invalid(format!("unknown format {name}; use one of auto, {}", known.join(", "))));
         };
         let converter = make(class).map_err(|error| AdminError::invalid(format!("format {name}: {error}")))?;
-        Ok(Self { name: short(class), waits: converter.may_wait() && schemas.is_some(), converters: vec![converter] })
+        Ok(Self {
+            name: short(class),
+            waits: converter.may_wait() && schemas.is_some(),
+            converters: vec![converter],
+            ..Self::with(schemas)
+        })
+    }
+
+    fn with(schemas: Option<&BuiltinRegistry>) -> Self {
+        Self { schemas: schemas.cloned(), ..Self::default() }
     }
 
     /// Whether a converter decodes these bytes. If so, a search must also match against the decoded text.
     pub(super) fn converts(&self, bytes: &[u8]) -> bool {
-        !self.converters.is_empty() && (self.is_converted() || names_schema(bytes))
+        !self.converters.is_empty() && (self.is_chosen() || schema_id(bytes).is_some())
     }
 
     /// Whether the user chose a converter.
-    fn is_converted(&self) -> bool {
+    pub(super) fn is_chosen(&self) -> bool {
         !self.name.is_empty()
+    }
+
+    /// Whether the user wants the content as it is stored.
+    pub(super) fn is_raw(&self) -> bool {
+        matches!(self.name.as_str(), "string" | "bytearray")
     }
 
     /// Reads `bytes` of a record of `topic`; a null is `None`.
     pub(in crate::admin) fn read(&self, topic: &str, bytes: Option<&Bytes>, max_chars: usize) -> Option<Part> {
-        let bytes = bytes?;
-        let detect = || detect(bytes, max_chars);
-        for converter in self.converters.iter().filter(|_| self.converts(bytes)) {
-            let convert = || converter.to_connect(topic, Some(bytes.clone())).and_then(|read| text_of(topic, &read));
-            // Fetching a schema blocks.
-            let read = if self.waits { tokio::task::block_in_place(convert) } else { convert() };
-            match read {
-                Ok(Some(text)) => {
-                    let (text, cut) = shortened(&text, max_chars);
-                    return Some(Part {
-                        text,
-                        format: short(converter.class()),
-                        bytes: bytes.len(),
-                        cut,
-                        ..Part::default()
-                    });
+        Some(Content::new(self, topic, bytes?).part(max_chars))
+    }
+
+    /// Fetching a schema blocks.
+    fn call<T>(&self, conversion: impl FnOnce() -> T) -> T {
+        if self.waits { tokio::task::block_in_place(conversion) } else { conversion() }
+    }
+
+    /// What the first converter that can read the bytes makes of them. `None` if none is meant for them.
+    pub(super) fn convert(&self, topic: &str, bytes: &Bytes) -> Result<Option<Typed>, ConvertError> {
+        if !self.converts(bytes) {
+            return Ok(None);
+        }
+
+        let mut failure = None;
+        for converter in &self.converters {
+            match self.call(|| converter.to_connect(topic, Some(bytes.clone()))) {
+                Ok(read) => {
+                    return Ok(Some(Typed { read, class: converter.class().to_owned(), schema_id: schema_id(bytes) }));
                 }
-                Err(error) if self.is_converted() => {
-                    return Some(Part { error: Some(error.to_string()), ..detect() });
-                }
-                Ok(None) | Err(_) => {}
+                Err(error) => failure = Some(error),
             }
         }
-        Some(detect())
+        failure.map_or(Ok(None), Err)
     }
 
-    /// As [`Self::read`], with [`Part::decoded`] if the content has a schema and its payload fits into `max_chars`.
-    pub(in crate::admin) fn read_decoded(&self, topic: &str, bytes: Option<&Bytes>, max_chars: usize) -> Option<Part> {
-        let part = self.read(topic, bytes, max_chars)?;
-        let envelope = bytes.and_then(|bytes| self.envelope(topic, bytes));
-        let decoded = envelope.map(|envelope| readable(envelope).to_string());
-        Some(Part { decoded: decoded.filter(|text| text.chars().nth(max_chars).is_none()), ..part })
+    /// The content of JsonConverter's envelope.
+    pub(super) fn open_envelope(&self, bytes: &Bytes) -> Option<Typed> {
+        Some(Typed { read: self.json.typed(bytes)?, class: JsonConverter::CLASS.to_owned(), schema_id: None })
     }
 
-    /// The content as an expression sees it: decoded if it has a schema, parsed if it is JSON, and else a string.
-    pub(super) fn operand(&self, topic: &str, bytes: Option<&Bytes>) -> serde_json::Value {
-        let is_raw = matches!(self.name.as_str(), "string" | "bytearray");
-        if let Some(envelope) = bytes.filter(|_| !is_raw).and_then(|bytes| self.envelope(topic, bytes)) {
-            return readable(envelope);
-        }
-        let Some(part) = self.read(topic, bytes, usize::MAX) else { return serde_json::Value::Null };
-        let is_text = is_raw || matches!(part.format.as_str(), "string" | "bytes");
-        let parsed = if is_text { None } else { serde_json::from_str(&part.text).ok() };
-        parsed.map_or(serde_json::Value::String(part.text), readable)
+    /// Writes a value with the converter and the schema of the `original`. It registers nothing.
+    pub(super) fn encode(&self, topic: &str, original: &Typed, value: &Value) -> Result<Bytes, ConvertError> {
+        let converter = match original.schema_id {
+            None => Arc::new(json_converter(true)),
+            Some(id) => {
+                let mut config = without_schemas();
+                config.insert("auto.register.schemas".to_owned(), "false".to_owned());
+                config.insert("use.schema.id".to_owned(), id.to_string());
+                levada_converters::create_with(&original.class, false, &config, self.schemas.as_ref())?
+            }
+        };
+
+        let mut scratch = Vec::new();
+        self.call(|| {
+            let bytes = converter.from_connect(topic, original.read.schema.as_ref(), value, &mut scratch)?;
+            Ok(Bytes::copy_from_slice(bytes.unwrap_or_default()))
+        })
     }
 
-    /// Content that has a schema, in the form that JsonConverter writes.
-    fn envelope(&self, topic: &str, bytes: &Bytes) -> Option<serde_json::Value> {
-        if bytes.starts_with(b"{\"schema\":") {
-            return serde_json::from_slice(bytes).ok();
+    /// A converted value as a string: a string unchanged, anything else as JSON. `None` for bytes.
+    pub(super) fn text_of(&self, topic: &str, read: &SchemaAndValue) -> Result<Option<String>, ConvertError> {
+        match &read.value {
+            Value::String(text) => return Ok(Some(text.to_string())),
+            Value::Bytes(_) if read.schema.as_ref().is_none_or(|schema| schema.name.is_none()) => return Ok(None),
+            _ => {}
         }
-        if !names_schema(bytes) {
-            return None;
-        }
-        let read =
-            || self.converters.iter().find_map(|converter| converter.to_connect(topic, Some(bytes.clone())).ok());
-        let read = if self.waits { tokio::task::block_in_place(read) } else { read() }?;
-        let schema = read.schema.filter(|_| !matches!(read.value, Value::Bytes(_) | Value::String(_)))?;
-        let config = [("replace.null.with.default".to_owned(), "false".to_owned())].into_iter().collect();
-        let (json, mut scratch) = (JsonConverter::from_config(&config).ok()?, Vec::new());
-        serde_json::from_slice(json.from_connect(topic, Some(&schema), &read.value, &mut scratch).ok()??).ok()
+
+        let mut scratch = Vec::new();
+        let text = self.plain.from_connect(topic, read.schema.as_ref(), &read.value, &mut scratch)?;
+        Ok(text.map(|text| String::from_utf8_lossy(text).into_owned()))
     }
 
     /// The whole content as JSON, if it is JSON or a converter can read it.
@@ -162,20 +216,14 @@ impl Format {
 
     /// The schema with which a converter reads these bytes.
     pub(in crate::admin) fn schema(&self, topic: &str, bytes: &Bytes) -> Option<Arc<Schema>> {
-        if !self.converts(bytes) {
-            return None;
-        }
-        let read = || {
-            self.converters.iter().find_map(|converter| converter.to_connect(topic, Some(bytes.clone())).ok()?.schema)
-        };
-        if self.waits { tokio::task::block_in_place(read) } else { read() }
+        self.convert(topic, bytes).ok()??.read.schema
     }
 }
 
-/// Whether the bytes start like the registry's wire format: a zero byte and a positive schema id.
-fn names_schema(bytes: &[u8]) -> bool {
-    let id = bytes.get(1..5).and_then(|id| id.try_into().ok()).map(i32::from_be_bytes);
-    bytes.first() == Some(&0) && id.is_some_and(|id| id > 0)
+/// The schema id of bytes that start like the registry's wire format: a zero byte and a positive id.
+fn schema_id(bytes: &[u8]) -> Option<i32> {
+    let id = bytes.strip_prefix(&[0])?.first_chunk().copied().map(i32::from_be_bytes);
+    id.filter(|id| *id > 0)
 }
 
 /// Converter settings for display, which omit the schema envelope.
@@ -186,21 +234,8 @@ fn without_schemas() -> Config {
     settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
-/// A converted value as a string: a string unchanged, anything else as JSON. `None` for bytes.
-fn text_of(topic: &str, read: &SchemaAndValue) -> Result<Option<String>, levada_converters::ConvertError> {
-    match &read.value {
-        Value::String(text) => return Ok(Some(text.to_string())),
-        Value::Bytes(_) if read.schema.as_ref().is_none_or(|schema| schema.name.is_none()) => return Ok(None),
-        _ => {}
-    }
-    let json = JsonConverter::from_config(&without_schemas())?;
-    let mut scratch = Vec::new();
-    let text = json.from_connect(topic, read.schema.as_ref(), &read.value, &mut scratch)?;
-    Ok(text.map(|text| String::from_utf8_lossy(text).into_owned()))
-}
-
 /// Detects the format: a string if it is UTF-8 without control characters, and otherwise bytes.
-fn detect(bytes: &Bytes, max_chars: usize) -> Part {
+pub(super) fn detect(bytes: &Bytes, max_chars: usize) -> Part {
     let length = bytes.len();
     let text = std::str::from_utf8(bytes).ok();
     let text = text.filter(|text| !text.bytes().any(|byte| byte < 0x20 && !b"\t\n\r".contains(&byte)));
@@ -223,7 +258,7 @@ fn is_json(text: &str) -> bool {
     is_delimited && (text.len() > 1 << 20 || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
 }
 
-fn shortened(text: &str, max_chars: usize) -> (String, bool) {
+pub(super) fn shortened(text: &str, max_chars: usize) -> (String, bool) {
     match text.char_indices().nth(max_chars) {
         Some((end, _)) => (text.get(..end).unwrap_or_default().to_owned(), true),
         None => (text.to_owned(), false),
@@ -276,18 +311,8 @@ mod tests {
         let part = read("json", b"hello");
         assert_eq!((part.text.as_str(), part.format.as_str()), ("hello", "string"));
         assert!(part.error.is_some());
-        assert!(names_schema(b"\0\0\0\0\x11x") && !names_schema(b"\0\0\0\0\0\0\0\x11") && !names_schema(b"\0\0"));
+        assert_eq!([&b"\0\0\0\0\x11x"[..], b"\0\0\0\0\0\0\0\x11", b"\0\0"].map(schema_id), [Some(17), None, None]);
         assert!(matches!(Format::parse("xml", false, None), Err(AdminError::Invalid(text)) if text.contains("xml")));
-    }
-
-    #[test]
-    fn a_payload_is_decoded_although_its_schema_exceeds_the_limit() {
-        let date = br#"{"schema":{"type":"int32","name":"io.debezium.time.Date"},"payload":1}"#;
-        let decoded = |bytes: &'static [u8], max_chars| {
-            Format::default().read_decoded("t", Some(&Bytes::from_static(bytes)), max_chars).unwrap().decoded
-        };
-        assert_eq!(decoded(date, 12).as_deref(), Some("\"1970-01-02\""));
-        assert_eq!((decoded(date, 11), decoded(b"{\"a\":1}", 99)), (None, None));
     }
 
     #[test]

@@ -12,13 +12,14 @@ export function query(to, parameters) {
   return given.length ? `${to}?${new URLSearchParams(given)}` : to;
 }
 
-/** Returns the response's text and its ETag. An error has the server's own message. */
+/** Returns the response's text and its ETag. An error has the server's own message and `status`, or else `isUnanswered`. */
 async function send(method, to, { body, signal, version }) {
   const options = { method, signal, body, cache: "no-store", headers: { Accept: "application/json" } };
   if (version) options.headers["If-Match"] = version;
   if (body !== undefined) options.headers["Content-Type"] = "application/json";
-  const response = await fetch(new URL(to.slice(1), base), options);
-  const text = await response.text();
+  const unanswered = cause => { throw Object.assign(new Error("No response from the node", { cause }), { name: cause.name, isUnanswered: true }); };
+  const response = await fetch(new URL(to.slice(1), base), options).catch(unanswered);
+  const text = await response.text().catch(unanswered);
   if (!response.ok) {
     const error = new Error(parsed(text)?.message || `the server responded with status ${response.status}`);
     error.status = response.status;

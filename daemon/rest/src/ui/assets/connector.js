@@ -3,7 +3,8 @@ import { ago, ask, fill, h, pretty, rate, say, short, state, table, time, toast 
 import { callText, get, path, query, remove } from "./api.js";
 import { actionButtons, badge } from "./health.js";
 import { OFFSETS, RATE, RECORDS, chart } from "./chart.js";
-import { letters } from "./letters.js";
+import { QUEUE_KEYS, letters } from "./letters.js";
+import { paceOf } from "./live.js";
 import { form } from "./config.js";
 import { configHistory } from "./config-history.js";
 import { problemSections } from "./problems.js";
@@ -21,6 +22,7 @@ const isCdc = profile => Boolean(profile.cdc_prefix && profile.can_verify);
 export async function show({ main, life, parts: [name, tab = ""], parameters }) {
   const at = path`/connectors/${name}`, own = `#/connector/${encodeURIComponent(name)}`;
   const info = await get(at, life.signal);
+  let revision = null;
   const health = h("span"), origin = h("span"), lead = h("p.lead", {}, info.type, " · ", info.config["connector.class"], origin);
   const tabs = Object.entries(TABS).filter(([key]) => key !== "letters" || info.type === "sink");
   const place = h("div");
@@ -50,6 +52,10 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   const after = await ({ "": overview, config, history: configHistory, offsets, letters: dead, log }[tab] || overview)(place, context);
   const look = life.watch(async signal => {
     const now = await get(`/v1${at}/health`, signal);
+    if (now.revision && now.revision !== revision) {
+      if (revision) Object.assign(info, await get(at, signal));
+      revision = now.revision;
+    }
     if (health.textContent.toUpperCase() !== now.health) fill(health, badge(now.health));
     const placement = [null, "static"].includes(now.placement) ? "" : ` · ${now.placement} placement${now.location ? `, from ${now.location}` : ""}`;
     if (origin.textContent !== placement) origin.textContent = placement;
@@ -125,13 +131,17 @@ async function config(place, { name, life }) {
   await form(place, { name, life });
 }
 
-function dead(place, context) {
-  if (!context.info.config["errors.deadletterqueue.topic.name"]) {
-    fill(place, h("p.empty", {}, "This connector has no dead letter queue. Set errors.tolerance=all and errors.deadletterqueue.topic.name in its ",
+async function dead(place, context) {
+  const queueOf = () => context.info.config["errors.deadletterqueue.topic.name"];
+  let queue = null, update = null;
+  async function draw() {
+    queue = queueOf();
+    update = queue ? await letters(place, context) : null;
+    if (!queue) fill(place, h("p.empty", {}, `This connector has no dead letter queue. Set ${QUEUE_KEYS} in its `,
       h("a", { href: `${context.own}/config` }, "configuration"), " to keep the records that fail."));
-    return null;
   }
-  return letters(place, context);
+  await draw();
+  return (now, signal) => queueOf() === queue ? update?.(now, signal) : draw();
 }
 
 async function offsets(place, { at, life, name }) {
@@ -139,8 +149,8 @@ async function offsets(place, { at, life, name }) {
   fill(place, h("section.card", {}, h("header", {}, h("h2", {}, "Committed offsets"), h("span.grow"), edit, reset),
     table("Offsets", [["Partition"], ["Offset"]], body), h("div.pad", {}, note)));
   let stored = "";
-  const load = async () => {
-    stored = await callText("GET", `${at}/offsets`, undefined, life.signal);
+  const draw = text => {
+    stored = text;
     const known = JSON.parse(quoteNumbers(stored));
     fill(body, known.offsets.length ? known.offsets.map(({ partition, offset }) => h("tr", {}, h("td.mono", {}, words(partition)), h("td.mono", {}, words(offset))))
       : h("tr", {}, h("td.empty", { colspan: "2" }, "No offsets are committed yet.")));
@@ -150,12 +160,12 @@ async function offsets(place, { at, life, name }) {
     text.value = pretty(stored);
     ask(`Offsets of ${name}`, [h("p.soft", {}, "An offset of null resets its partition."), text], "Save", async () => {
       toast(JSON.parse(await callText("PATCH", `${at}/offsets`, text.value)).message);
-      await load();
+      refresh();
     });
   });
   reset.addEventListener("click", () => ask(`Reset all offsets of ${name}?`, h("p", {}, "When it is resumed, it starts from the beginning and processes all records again."), "Reset",
-    async () => { toast((await remove(`${at}/offsets`)).message); await load(); }, { danger: true }));
-  await load();
+    async () => { toast((await remove(`${at}/offsets`)).message); refresh(); }, { danger: true }));
+  const refresh = await life.follow(signal => callText("GET", `${at}/offsets`, undefined, signal), draw, () => paceOf(body.childElementCount));
   return now => {
     const stopped = now.health === "STOPPED";
     edit.hidden = reset.hidden = !stopped;

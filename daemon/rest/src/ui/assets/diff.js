@@ -29,24 +29,30 @@ export function changeEvent(text) {
   return { operation: OPERATIONS.get(event.op), before: event.before, after: event.after, source: event.source };
 }
 
+/** A value that the database did not send is no change. */
+const isChanged = ({ before, after }) => before !== after && before !== undefined && after !== undefined;
+
 /** One line: the changed columns of an update, or else the row. */
 export function changeSummary({ before, after }) {
-  const changed = before && after ? compare(before, after).filter(column => column.before !== column.after) : [];
-  if (changed.length) return changed.map(column => `${column.name}: ${column.before ?? "–"} → ${column.after ?? "–"}`).join(", ");
+  const changed = before && after ? compare(before, after).filter(isChanged) : [];
+  if (changed.length) return changed.map(column => `${column.name}: ${column.before} → ${column.after}`).join(", ");
   return before || after ? stringify(after ?? before) : "";
 }
 
-/** The columns of a row before and after the change. */
-export function changeTable({ operation, before, after, source }) {
+/** The columns of a row before and after the change. `stored` is the event with the columns that the database did not send. */
+export function changeTable({ operation, before, after, source }, stored) {
   const name = [source.schema, source.table].filter(part => typeof part === "string").join(".");
   const sides = [before && "before", after && "after"].filter(Boolean);
-  const row = column => {
-    const changed = sides.length === 2 && column.before !== column.after;
-    return h("tr", {}, h("th", { scope: "row" }, column.name), sides.map(side =>
-      h("td.mono", {}, h(changed ? { before: "del", after: "ins" }[side] : "span", {}, column[side] ?? "–"))));
+  const sent = new Map(compare(before, after).map(column => [column.name, column]));
+  const row = ({ name: columnName }) => {
+    const column = sent.get(columnName) ?? {};
+    const cell = side => column[side] === undefined
+      ? h("td.soft", {}, h("em", {}, "not sent"))
+      : h("td.mono", {}, h(isChanged(column) ? { before: "del", after: "ins" }[side] : "span", {}, column[side]));
+    return h("tr", {}, h("th", { scope: "row" }, columnName), sides.map(cell));
   };
   const columns = [["Column"], ...sides.map(side => [side === "before" ? "Before" : "After"])];
   return h("div.change", {}, h("div.row.small.soft", {}, h("strong", {}, "Change event"), h("span.tag", {}, operation), name,
     operation === "update" && !before && h("span", {}, "The event has no previous values; PostgreSQL sends them with REPLICA IDENTITY FULL.")),
-  sides.length > 0 && table("Change event", columns, h("tbody", {}, compare(before, after).map(row))));
+  sides.length > 0 && table("Change event", columns, h("tbody", {}, compare(stored?.before ?? before, stored?.after ?? after).map(row))));
 }

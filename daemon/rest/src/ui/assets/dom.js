@@ -29,7 +29,18 @@ export function say(element, text) {
 }
 
 /** Text in which `backticks` mark code. */
-export const withCode = text => (text ?? "").split(/`([^`]+)`/).map((part, index) => index % 2 ? h("code", {}, part) : part);
+export function withCode(text) {
+  const parts = (text ?? "").split(/`([^`]+)`/).map((part, index) => index % 2 ? h("code", {}, part) : part);
+  // The style sheet capitalizes sentences. An empty box in front keeps it away from a key, a path or code.
+  return /^(?:`|\S*[._/:=]\S|\S+:)/.test(text ?? "") ? [h("span.verbatim"), ...parts] : parts;
+}
+
+/** An element for a message about the input of its form. It is emptied when that input changes. */
+export const inputMessage = (kind, attributes) => h(`${kind}.of-input`, attributes);
+
+document.addEventListener("input", ({ target }) => {
+  for (const message of target.closest("form")?.querySelectorAll(".of-input") ?? []) fill(message);
+}, { capture: true });
 
 /** A name that wraps after its dots and underscores, and not inside a word. */
 export const breakable = name => name.split(/(?<=[._])/).map((part, index) => [index > 0 && h("wbr"), part]);
@@ -151,7 +162,7 @@ export function toast(text, bad = false) {
 /** A dialog with a form. `submit` returns or throws; a thrown text stays in the dialog. */
 export function ask(title, content, action, submit, { danger = false, canCancel = true } = {}) {
   return new Promise(resolve => {
-    const trouble = h("p.finding.error", { role: "alert" });
+    const trouble = inputMessage("p.finding.error", { role: "alert" });
     const go = h(`button.${danger ? "danger" : "main"}`, { type: "submit" }, action);
     const cancel = h("button", { type: "button", onclick: () => dialog.close() }, "Cancel");
     const form = h("form", { method: "dialog" }, content, trouble, h("div.row.end", {}, canCancel && cancel, go));

@@ -40,17 +40,25 @@ export function show({ main, life, parts: [name] }) {
     };
     for (const control of [to, moment, number, topic]) control.addEventListener("change", look);
     look();
-    const done = await ask("Reset offsets", [h("div.row", {}, field("To", to), times, numbers, field("Topic", topic)), told], "Reset", () => request(false));
+    const { connector } = group;
+    // A sink may keep its offsets in its target, so only the sink itself can move them.
+    const throughSink = async () => patch(path`/connectors/${connector}/offsets`, { offsets: (await request(true)).offsets.map(one =>
+      ({ partition: { kafka_topic: one.topic, kafka_partition: one.partition }, offset: { kafka_offset: one.after } })) });
+    const warning = connector && h("p.finding.warning", {}, `Sink ${connector} never writes the records that this skips, and writes those that it rewinds again.`);
+    const done = await ask("Reset offsets", [warning, h("div.row", {}, field("To", to), times, numbers, field("Topic", topic)), told], "Reset",
+      connector ? throughSink : () => request(false), { danger: Boolean(connector) });
     if (done) { toast("Offsets reset"); refresh(); }
   }
 
   const refresh = life.watch(async signal => {
     group = await get(`${at}?count=true`, signal);
     const busy = group.members.length > 0;
-    move.hidden = drop.hidden = busy;
+    const runs = Boolean(group.connector) && (await get(path`/v1/connectors/${group.connector}/health`, signal).catch(() => ({}))).health !== "STOPPED";
+    move.hidden = busy || runs;
+    drop.hidden = busy || Boolean(group.connector);
     fill(health, state(words(group.state), STATES[group.state]));
     fill(lead, `Lag: ${recordCount(...totalOf(group.offsets, "counted_lag", "lag"))}`, group.connector && [", the group of ", h("a", { href: `#/connector/${encodeURIComponent(group.connector)}` }, group.connector)],
-      busy && ". Offsets can be reset only while the group has no members.");
+      runs ? ". Stop the connector to reset its offsets." : busy && ". Offsets can be reset only while the group has no members.");
     fill(place, chart("Lag", group.history.timestamps, group.history.lag, OFFSETS));
     fill(offsets, group.offsets.length ? group.offsets.map(one => h("tr", {}, h("td.name", {}, h("a", { href: `#/topic/${encodeURIComponent(one.topic)}` }, one.topic)), h("td.num", {}, String(one.partition)),
       h("td.num", {}, count(one.committed)), h("td.num", {}, count(one.end)), h("td.num", {}, atMost(one.counted_lag, one.lag)))) : h("tr", {}, h("td.empty", { colspan: "5" }, "No committed offsets.")));

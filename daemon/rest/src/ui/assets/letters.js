@@ -1,7 +1,11 @@
 // Dead letter records by error, and resending them.
-import { ask, count, counted, field, fill, h, short, table, time, toast } from "./dom.js";
+import { ask, count, counted, field, fill, h, short, table, time } from "./dom.js";
 import { get, path, post, query, remove } from "./api.js";
+import { OVERWRITE, editLetter } from "./letter-edit.js";
 import { MAX_CHARS, headers, line, opening, whole } from "./records.js";
+
+/** Without the headers, a record names neither its error nor its topic. */
+export const QUEUE_KEYS = "errors.tolerance=all, errors.deadletterqueue.topic.name and errors.deadletterqueue.context.headers.enable=true";
 
 /** All queues. */
 export async function show({ main, life }) {
@@ -14,7 +18,7 @@ export async function show({ main, life }) {
     fill(body, told.length ? told.map((page, at) => h("tr", {}, h("td.name", {}, h("a", { href: `#/connector/${encodeURIComponent(page.connector)}/letters` }, page.connector)),
       h("td", {}, h("a", { href: `#/topic/${encodeURIComponent(page.topic)}` }, page.topic)), h("td.num", {}, count(page.records)),
       h("td.num", {}, count(queues[at].unsent_dead_letters)), h("td.cause", {}, h("span", {}, page.errors[0]?.message || page.errors[0]?.exception || ""))))
-      : h("tr", {}, h("td.empty", { colspan: "5" }, "No connector has a dead letter queue. To give a sink one, set errors.tolerance=all and errors.deadletterqueue.topic.name.")));
+      : h("tr", {}, h("td.empty", { colspan: "5" }, `No connector has a dead letter queue. To give a sink one, set ${QUEUE_KEYS}.`)));
   }, 15000);
   return "Dead letters";
 }
@@ -23,13 +27,12 @@ const STAGES = {
   KEY_CONVERTER: "key converter", VALUE_CONVERTER: "value converter", HEADER_CONVERTER: "header converter",
   TRANSFORMATION: "transform", TASK_PUT: "sink",
 };
-const OVERWRITE = " Resend even if a later record has the same key, and overwrite it";
 const simple = name => (name || "unknown error").split(".").at(-1);
 
 /** The queue of one connector. */
 export async function letters(place, { at, life, parameters, own }) {
   const base = `/v1${at}/dead-letters`;
-  let error = parameters.get("error") || "", before = null, page = null;
+  let error = parameters.get("error") || "", before = null, page = null, hasOlder = false, listed = null;
   const errors = h("tbody"), body = h("tbody"), title = h("h2", {}, "Dead letter records"), note = h("span.soft");
   const older = h("button", { type: "button" }, "Load older"), end = h("div.pad.row", {}, older), progress = h("div");
   const open = h("input", { type: "checkbox", checked: true });
@@ -42,15 +45,18 @@ export async function letters(place, { at, life, parameters, own }) {
   async function load(more = false) {
     page = await get(query(base, { error, max_chars: MAX_CHARS, before: more ? before : null, sent: open.checked ? "false" : null }), life.signal);
     before = page.before;
+    hasOlder = more;
     if (!more) {
       fill(note, `${count(page.records)} in topic ${page.topic}${page.looked_at < page.records ? `; the counts cover the newest ${count(page.looked_at)}` : ""}`);
       fill(errors, page.errors.length ? page.errors.map(errorRow) : h("tr", {}, h("td.empty", { colspan: "5" }, "The queue is empty.")));
     }
     fill(title, error ? "Records with this error" : "Dead letter records");
-    const rows = page.letters.map(letterRow);
-    if (more) body.append(...rows); else fill(body, rows.length ? rows : h("tr", {}, h("td.empty", { colspan: "5" }, "No records.")));
+    const rows = page.letters.map(letterRow), places = JSON.stringify(page.letters.map(letter => [letter.partition, letter.offset, letter.sent]));
+    if (more) body.append(...rows);
+    else if (places !== listed) fill(body, rows.length ? rows : h("tr", {}, h("td.empty", { colspan: "5" }, "No records.")));
+    listed = more ? null : places;
     end.hidden = !before;
-    again.hidden = !page.records;
+    again.hidden = !page.records || (page.looked_at >= page.records && page.errors.every(group => group.sent === group.records));
   }
 
   function errorRow(group) {
@@ -72,29 +78,7 @@ export async function letters(place, { at, life, parameters, own }) {
       h("td.cut.key", {}, line(letter.key)), h("td.cut", {}, line(letter.value)), h("td.cause", {}, letter.sent && h("span.tag", {}, "resent"), h("span", {}, letter.message))] };
     return opening(cells, `Record ${letter.partition}/${letter.offset}`, () => h("div.detail", {}, letter.trace && h("pre.sunk", { tabindex: "0" }, letter.trace),
       whole("Value", letter.value), whole("Key", letter.key), headers(letter.headers),
-      !letter.sent && h("div.row", {}, h("button.admin", { type: "button", onclick: () => one(letter) }, "Edit and resend…"))));
-  }
-
-  /** One letter, changed or as it is. */
-  async function one(letter) {
-    const full = letter.value?.cut ? "Its value is too long to edit here; it is resent unchanged." : "";
-    const text = h("textarea", { rows: "10", "aria-label": "Value", spellcheck: "false" });
-    text.value = letter.value?.text ?? "";
-    const changes = letter.value && !letter.value.cut && ["json", "string"].includes(letter.value.format);
-    // A text area changes line ends, so an edit is measured against what the area showed.
-    const unedited = text.value;
-    const where = letter.origin ? `It goes to topic ${letter.origin.topic}; every consumer of that topic receives it again.` : "Its original topic is unknown: enter a topic.";
-    const topic = h("input", { type: "text", value: letter.origin?.topic || "" });
-    const overwrite = h("input", { type: "checkbox" });
-    const done = await ask("Resend one record", [h("p.soft", {}, where, " ", full), field("Topic", topic), changes && field("Value", text), h("label", {}, overwrite, OVERWRITE)], "Resend", async () => {
-      const chosen = { partition: letter.partition, offset: letter.offset };
-      if (changes && text.value !== unedited) chosen.value = text.value;
-      const told = await post(`${base}/resend`, { letters: [chosen], include_superseded: overwrite.checked, topic: topic.value === letter.origin?.topic ? undefined : topic.value });
-      if (told.state === "failed") throw new Error(told.error);
-      if (told.superseded) throw new Error("Not resent: a later record has the same key, or may have expired. A record from before a mask or an exclusion is never resent.");
-      toast(told.sent ? `Resent to ${Object.keys(told.topics)[0]}` : told.already_sent ? "Already resent; skipped" : "Resending");
-    });
-    if (done) await load();
+      !letter.sent && h("div.row", {}, h("button.admin", { type: "button", onclick: async () => { if (await editLetter(`${base}/resend`, letter)) load().catch(life.failed); } }, "Edit and resend…"))));
   }
 
   again.addEventListener("click", async () => {
@@ -143,8 +127,13 @@ export async function letters(place, { at, life, parameters, own }) {
   older.addEventListener("click", () => load(true).catch(life.failed));
   open.addEventListener("change", () => load().catch(life.failed));
   await load();
-  let ran = false;
+  let ran = false, unsent;
   return async (now, signal) => {
+    // The list waits while the user reads a record or older pages.
+    if (now.unsent_dead_letters !== unsent && !hasOlder && !body.querySelector(".open")) {
+      await load();
+      unsent = now.unsent_dead_letters;
+    }
     const sent = await get(`${base}/resend`, signal).catch(failed => { if (failed.status === 404) return null; throw failed; });
     if (!sent) return;
     const runs = showProgress(sent);

@@ -1,7 +1,9 @@
 // Addresses to views. An address is "#/view/name?parameters"; each opens its view again.
 import { fill, h } from "./dom.js";
-import { get } from "./api.js";
+import { get, isAdmin } from "./api.js";
+import { turnPage } from "./advice.js";
 import { Life } from "./live.js";
+import { showFailure, showInterruption } from "./outage.js";
 
 const views = {
   connectors: () => import("./connectors.js"),
@@ -26,11 +28,20 @@ const sections = { connectors: "pipelines", connector: "pipelines", new: "pipeli
   "new-mirror": "pipelines", "add-target": "pipelines", topic: "topics", group: "groups" };
 const main = document.getElementById("main");
 let life = new Life();
-// If the role is unknown, every action is offered and the server decides.
-const role = get("/v1/role").catch(() => ({ role: "admin" })).then(({ role, user }) => {
+/** The views that create something. They need the role admin, and have input instead of facts. */
+const FORMS = ["new", "new-pipeline", "new-mirror", "add-target"];
+/** A node that takes longer for its cheapest route counts as gone. */
+const SESSION_TIMEOUT_MS = 10000;
+
+/** Every view polls this, so it also notices a node that hangs, and a changed password. */
+async function checkSession() {
+  const { role, user } = await get("/v1/role", AbortSignal.timeout(SESSION_TIMEOUT_MS));
   document.documentElement.dataset.role = role;
   if (user) fill(document.getElementById("user"), "Signed in as ", h("strong", {}, user), ` (${role})`);
-});
+}
+
+// If the role is unknown, every action is offered and the server decides.
+const role = checkSession().catch(() => { document.documentElement.dataset.role = "admin"; });
 
 /** A part of an address; one that was typed with a bare % is taken as it is. */
 function decoded(part) {
@@ -56,13 +67,17 @@ async function open() {
   const { view, parts, parameters } = parse(location.hash);
   life.end();
   for (const dialog of document.querySelectorAll("dialog[open]")) dialog.close();
-  const own = life = new Life();
-  const fail = error => {
-    if (own.isOver) return;
-    const text = error.status === 404 ? "Not found" : error.status === 403 ? "Permission denied" : "This view failed to load";
-    fill(main, h("div.trouble", { role: "alert" }, h("h1", {}, text), h("p", {}, error.message)), h("a", { href: "#/pipelines" }, "All pipelines"));
-  };
-  own.failed = fail;
+  turnPage();
+  showInterruption();
+  const isForm = FORMS.includes(view);
+  const own = life = new Life({
+    failed(error) {
+      own.end();
+      showFailure(error);
+    },
+    interrupted: error => showInterruption(error, isForm),
+  });
+  own.watch(checkSession, 5000, { hasLooked: true });
   const section = sections[view] || view;
   for (const link of document.querySelectorAll("nav[aria-label='Views'] a")) {
     if (link.hash === `#/${section}`) link.setAttribute("aria-current", "page");
@@ -72,10 +87,11 @@ async function open() {
     const { show } = await views[view]();
     await role;
     if (own.isOver) return;
+    if (isForm && !isAdmin()) throw Object.assign(new Error("Creating a pipeline or a connector needs the role admin."), { status: 403 });
     const title = await show({ main, life: own, parts, parameters });
     if (!own.isOver) document.title = `${title} · Levada`;
   } catch (error) {
-    fail(error);
+    own.failed(error);
   }
 }
 

@@ -1,6 +1,7 @@
 // What only the page of a mirror has: its figures and migrations, its patterns, and the limit of a resynchronization.
-import { ago, ask, bytes, count, counted, duration, field, fill, h, say, toast } from "./dom.js";
+import { ago, ask, bytes, count, counted, duration, field, fill, h, inputMessage, say, toast } from "./dom.js";
 import { get, patch, path, post } from "./api.js";
+import { paceOf } from "./live.js";
 import { settingsFields } from "./mirror-form.js";
 import { reviewEdit } from "./pipeline-dialogs.js";
 
@@ -9,12 +10,16 @@ const migrationItem = ({ table, at_ms: at, text }) => h("li", {}, h("strong", {}
 /** For the parts of the page that may be missing. The mirror's health reports the cause. */
 const optional = (to, signal) => get(to, signal).catch(() => null);
 
-function figuresOf(mirror, database) {
-  const { verification, applied } = mirror;
+/** Only the `mirror`'s own status, which is read less often, has the applied position. */
+function figuresOf({ totals, source, sinks, slot_bytes: slotBytes }, { name, mirror, database }) {
+  const verification = sinks.find(sink => sink.name === `${name}-sink`)?.verification;
+  const applied = mirror?.applied;
+
   return [
-    figure("Tables", count(mirror.tables.length)), figure("Age of the oldest copy", duration(mirror.age_ms)),
+    figure("Tables", count(totals.tables)),
+    figure("Age of the oldest copy", duration(totals.age_ms === null ? null : totals.age_ms + totals.surveyed_ms_ago)),
     applied && figure("In step", [count(mirror.tables.filter(table => table.in_step).length), h("small", {}, ` at ${applied.position}, ${ago(applied.time_ms)} ago`)]),
-    mirror.source.startsWith("postgres:") && figure("WAL in the slot", bytes(mirror.slot_bytes ?? database?.slot_bytes)),
+    source?.address.startsWith("postgres:") && figure("WAL in the slot", bytes(slotBytes ?? database?.slot_bytes)),
     figure("Last verification", verification ? [verification.verdict.replace("_", " "), h("small", {}, ` ${ago(verification.finished_ms)} ago`)] : "never"),
   ];
 }
@@ -24,7 +29,7 @@ async function editSettings(name) {
   const stored = await get(`${at}/settings`);
   const tables = h("input", { type: "text", spellcheck: "false", placeholder: "All tables, including future ones", value: stored.tables });
   const settings = settingsFields(stored);
-  const status = h("div", { role: "status" });
+  const status = inputMessage("div", { role: "status" });
 
   async function review() {
     const changes = { based_on: stored, ...settings.changes(), ...tables.value !== stored.tables && { tables: tables.value } };
@@ -53,34 +58,41 @@ async function resyncTable(name, table, { rows, maxDeletes }) {
   await ask(`Resynchronize ${table}?`, content, "Resynchronize", () => post(to, { tables: [table], max_deletes: Number(limit.value) }), { danger: true });
 }
 
-/** The additions to the page. `button` creates a button that runs an action. */
-export function mirrorParts(pipeline, life, button) {
+/** The additions to the page. `current` returns the pipeline, and `button` creates a button that runs an action. */
+export function mirrorParts(current, life, button) {
+  const pipeline = current();
+  const pace = () => paceOf(current().totals.tables);
+
   // The pipeline has another name if a connector has the mirror's.
   const name = (pipeline.source ?? pipeline.sinks[0]).name.replace(/-(source|sink)$/, "");
   const at = path`/v1/mirrors/${name}`;
+  let mirror = null;
   let database = null;
   let estimates = new Map();
 
   const figures = h("dl.figures");
   const migrations = h("ul.migrations", { tabindex: "0", "aria-label": "Recent migrations" });
+  const update = () => fill(figures, figuresOf(current(), { name, mirror, database }));
   life.watch(async signal => {
-    const [mirror, recent] = await Promise.all([at, `${at}/migrations`].map(to => optional(to, signal)));
+    const [status, recent] = await Promise.all([at, `${at}/migrations`].map(to => optional(to, signal)));
 
-    if (mirror) fill(figures, figuresOf(mirror, database));
+    mirror = status;
+    update();
     if (recent) fill(migrations, recent.length ? recent.map(migrationItem) : h("li.empty", {}, "No migration has been recorded."));
-  });
+  }, pace);
 
   // This request connects to the database, which the role `read` may not cause.
   if (document.documentElement.dataset.role !== "read") {
     life.watch(async signal => {
       database = await optional(`${at}/source`, signal);
       estimates = new Map(database?.tables.map(one => [one.table, one.estimated_rows]));
-    }, 15000);
+    }, () => 3 * pace());
   }
 
   return {
     buttons: button("admin", "Settings…", () => editSettings(name)),
     figures,
+    update,
     migrations: h("section.card.gap", {}, h("header", {}, h("h2", {}, "Recent migrations")), migrations),
     estimateOf: table => estimates.get(table),
     resync: (table, maxDeletes) => resyncTable(name, table, { rows: estimates.get(table), maxDeletes }),

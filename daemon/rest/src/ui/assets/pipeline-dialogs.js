@@ -23,7 +23,11 @@ export function reviewEdit(plan, status, apply) {
   return ask("Apply these changes?", content, "Apply", apply, { danger });
 }
 
-function itemList(title, items) {
+/** The kinds that a pipeline has one of for each table. They come last, so that they do not push the slot out of sight. */
+const isNumerous = ({ kind }) => kind === "topic";
+
+function itemList(title, unordered) {
+  const items = unordered.toSorted((a, b) => isNumerous(a) - isNumerous(b));
   const item = ({ message, actions }) => h("li", {}, withCode(message), actions.map(action => copyable(action, "Copy")));
   return items.length > 0 && h("div", {}, h("h3", {}, title), paged(h("ul.effects.plan", { tabindex: "0", "aria-label": title }), items, item));
 }

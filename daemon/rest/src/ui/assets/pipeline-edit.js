@@ -1,6 +1,6 @@
 // The dialog that edits a pipeline's tables, columns and passwords. It sends names; the server writes the patterns.
 import { get, patch, path, sendIfUnchanged } from "./api.js";
-import { ask, field, h, toast, withCode } from "./dom.js";
+import { ask, field, h, inputMessage, toast, withCode } from "./dom.js";
 import { reviewEdit } from "./pipeline-dialogs.js";
 import { tablePicker } from "./table-picker.js";
 
@@ -12,7 +12,7 @@ export async function editPipeline(pipeline) {
 
   const passwords = settings.passwords.map(connector =>
     [connector, h("input", { type: "password", autocomplete: "new-password", placeholder: "Unchanged" })]);
-  const status = h("div", { role: "status" });
+  const status = inputMessage("div", { role: "status" });
 
   async function review() {
     const edit = {

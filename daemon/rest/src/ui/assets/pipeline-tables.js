@@ -1,24 +1,23 @@
-// A pipeline's tables, the most urgent first, with a search and a filter by state.
-import { ago, breakable, clock, count, fill, h, rows, say, short, state, table } from "./dom.js";
-import { pager } from "./pager.js";
+// A pipeline's tables, the most urgent first. The server searches and filters them.
+import { ago, breakable, clock, count, duration, fill, h, rows, say, short, state, table } from "./dom.js";
 
-const STATES = ["stopped", "out_of_date", "paused", "copying", "waiting", "streaming", "dropped", "removed"];
-const KINDS = { streaming: "good", out_of_date: "warn", stopped: "bad", equal: "good", different: "bad" };
+const STATES = ["not_captured", "stopped", "out_of_date", "paused", "copying", "waiting", "streaming", "dropped", "removed"];
+const KINDS = { streaming: "good", out_of_date: "warn", stopped: "bad", not_captured: "bad", equal: "good", different: "bad" };
 /** The rows that are shown until the user asks for more. */
-const MAX_ROWS = 50;
+export const FIRST_ROWS = 50;
+const MORE_ROWS = 200;
+/** From this age on, the card says when its tables were surveyed. */
+const NOTABLE_AGE_MS = 5000;
 
 const words = name => name.charAt(0).toUpperCase() + name.slice(1).replaceAll("_", " ");
 const label = name => state(words(name), KINDS[name]);
-const stateOf = one => one.user_action ?? one.state;
+const stateOf = one => one.state !== "dropped" && one.reasons.includes("not_captured") ? "not_captured" : one.user_action ?? one.state;
 
 const COUNTS = "Changes are the records sent since the source last started, including the rows of a snapshot.";
 const TIMES = " “Complete until” covers every target with a preset.";
 
 /** The `name` and the `size` of each state that occurs, the most urgent first. */
-export function stateCounts(tables) {
-  const sizes = STATES.map(name => ({ name, size: tables.filter(one => stateOf(one) === name).length }));
-  return sizes.filter(({ size }) => size > 0);
-}
+export const stateCounts = ({ states }) => STATES.filter(name => states[name]).map(name => ({ name, size: states[name] }));
 
 /** Only a source with tables has times, verifications and resynchronizations, and only a mirror has estimates. */
 const columnsOf = ({ hasTables, estimateOf }) => [
@@ -51,46 +50,52 @@ function tableRow(name, { button, resync, hasTables, estimateOf }) {
     details.title ||= !estimateOf && now.rows_read !== null ? `${count(now.rows_read)} rows read` : "";
     details.title ||= now.is_out_of_reach ? "too large for the audit’s budget" : "";
     say(details, details.title);
-    action.hidden = now.state === "dropped";
+    // A table that was never captured has no topic, and nothing to read again.
+    action.hidden = now.state === "dropped" || (stateOf(now) === "not_captured" && !now.topic);
   } };
 }
 
-/** Within a state, the tables that are not known to be complete come first. */
-const urgency = one => 2 * STATES.indexOf(stateOf(one)) + (one.current_as_of_ms ? 1 : 0);
-
+/** `selection` returns the parameters for the rows that the card shows. `actions.refresh` follows a change of them. */
 export function tablesCard(actions) {
-  let tables = [], chosen = "all";
-  const body = h("tbody"), filters = h("div.row", { role: "group", "aria-label": "Filter by state" }), none = h("p.empty", { hidden: true });
-  const find = h("input", { type: "search", size: "24", placeholder: "Find a table", "aria-label": "Find a table", oninput: draw });
-  const pages = pager(MAX_ROWS, draw);
-  const end = h("div.pad.row", {}, pages.element, h("p.soft.small", {}, COUNTS, actions.hasTables && TIMES));
+  let chosen = "all";
+  let limit = FIRST_ROWS;
+
+  const body = h("tbody");
+  const filters = h("div.row", { role: "group", "aria-label": "Filter by state" });
+  const none = h("p.empty", { hidden: true });
+  const find = h("input", { type: "search", size: "24", placeholder: "Find a table", "aria-label": "Find a table", oninput: () => actions.refresh() });
+  const more = h("button", { type: "button", onclick: () => { limit += MORE_ROWS; actions.refresh(); } });
+  const shown = h("span.soft.small");
+  const pages = h("div.row.pager", { hidden: true }, more, shown);
+  const age = h("span");
+  const end = h("div.pad.row", {}, pages, h("p.soft.small", {}, COUNTS, actions.hasTables && TIMES, age));
 
   function filter({ name }) {
-    const element = h("button", { type: "button", onclick: () => { chosen = name; draw(); } });
+    const element = h("button", { type: "button", onclick: () => { chosen = name; actions.refresh(); } });
     return { element, update({ size }) {
       say(element, `${words(name)} ${count(size)}`);
       element.setAttribute("aria-pressed", String(chosen === name));
     } };
   }
 
-  function draw() {
-    const sizes = [{ name: "all", size: tables.length }, ...stateCounts(tables)];
+  function update({ tables, totals }) {
+    const sizes = [{ name: "all", size: totals.tables }, ...stateCounts(totals)];
     if (!sizes.some(({ name }) => name === chosen)) sizes.push({ name: chosen, size: 0 });
     rows(filters, sizes, ({ name }) => name, filter);
+    rows(body, tables, one => one.table, one => tableRow(one.table, actions));
 
-    const wanted = find.value.trim().toLowerCase();
-    const found = tables.filter(one => ["all", stateOf(one)].includes(chosen) && one.table.toLowerCase().includes(wanted));
-    rows(body, pages.take(found), one => one.table, one => tableRow(one.table, actions));
+    pages.hidden = tables.length === totals.selected;
+    say(more, `Show ${count(Math.min(MORE_ROWS, totals.selected - tables.length))} more`);
+    say(shown, `${count(tables.length)} of ${count(totals.selected)}`);
+    say(age, totals.surveyed_ms_ago < NOTABLE_AGE_MS ? "" : ` These figures are ${duration(totals.surveyed_ms_ago)} old.`);
 
-    say(none, tables.length ? "No table matches." : "The source has not reported its tables yet.");
-    none.hidden = found.length > 0;
+    say(none, totals.tables ? "No table matches." : "The source has not reported its tables yet.");
+    none.hidden = tables.length > 0;
   }
 
   return {
     element: h("section.card.tables", {}, h("header", {}, h("h2", {}, "Tables"), filters, h("span.grow"), find), table("Tables", columnsOf(actions), body), none, end),
-    update(now) {
-      tables = [...now].sort((a, b) => urgency(a) - urgency(b));
-      draw();
-    },
+    selection: () => ({ tables: limit, state: chosen !== "all" && chosen, find: find.value.trim() }),
+    update,
   };
 }

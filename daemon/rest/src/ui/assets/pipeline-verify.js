@@ -1,6 +1,6 @@
 // Starts and follows the verifications of a pipeline's targets. A sink's own page lists the rows that differ.
 import { get, isAdmin, path, post } from "./api.js";
-import { ago, count } from "./dom.js";
+import { ago, count, counted } from "./dom.js";
 
 const routeOf = name => path`/v1/connectors/${name}/verifications`;
 
@@ -23,11 +23,14 @@ export function verifications() {
       if (isAdmin()) await Promise.all(verifiableSinks(pipeline).filter(isOpen).map(read));
     },
 
-    /** One line about a sink's running or last verification, if it has one. */
-    describe({ name, verification: last }) {
+    /** One line about a sink's running or last verification, if it has one. The pipeline has `unverified` tables. */
+    describe({ name, verification: last }, { unverified }) {
       const report = reports.get(name);
       if (report?.state === "running") return `Verifying: ${count(report.rows_read)} rows read`;
       if (!last) return null;
+
+      // A table that differed loses its result when it is written again.
+      if (last.verdict === "equal" && unverified) return `Verified ${ago(last.finished_ms)} ago: ${counted(unverified, "table")} without a result`;
 
       const reason = report?.finished_ms === last.finished_ms && report.reason ? ` (${report.reason})` : "";
       return `Verified ${ago(last.finished_ms)} ago: ${last.verdict.replace("_", " ")}${reason}`;

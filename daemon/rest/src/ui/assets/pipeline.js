@@ -1,16 +1,17 @@
 // One pipeline of any kind: its problems first, and then its connectors, its tables and its query.
-import { get, isAdmin, path, put } from "./api.js";
+import { get, isAdmin, path, put, query } from "./api.js";
 import { curlCommands } from "./commands.js";
 import { completeness } from "./completeness.js";
 import { fill, h, say, toast, withCode } from "./dom.js";
 import { badge } from "./health.js";
+import { paceOf } from "./live.js";
 import { mirrorParts } from "./mirror.js";
 import { applicationsCard } from "./pipeline-applications.js";
 import { pipelineCharts } from "./pipeline-charts.js";
 import { removePipeline } from "./pipeline-dialogs.js";
 import { editPipeline } from "./pipeline-edit.js";
 import { stages } from "./pipeline-stages.js";
-import { tablesCard } from "./pipeline-tables.js";
+import { FIRST_ROWS, tablesCard } from "./pipeline-tables.js";
 import { verifiableSinks, verifications } from "./pipeline-verify.js";
 import { isRepairStep, mayBeRepaired, repairPipeline } from "./pipeline-repair.js";
 import { problemSections } from "./problems.js";
@@ -43,7 +44,8 @@ function commandsSection(current) {
 }
 
 export async function show({ main, life, parts: [wanted] }) {
-  let pipeline = await get(path`/v1/pipelines/${wanted}`, life.signal);
+  let pipeline = await get(query(path`/v1/pipelines/${wanted}`, { tables: FIRST_ROWS }), life.signal);
+  let lastResync = null;
   let isRemoving = false;
 
   const { name, kind } = pipeline;
@@ -51,7 +53,7 @@ export async function show({ main, life, parts: [wanted] }) {
   const hasTables = ["mirror", "database"].includes(kind);
 
   function button(style, text, action) {
-    const onclick = () => action().then(() => refresh(), error => toast(error.message, true));
+    const onclick = () => action().then(refresh, error => toast(error.message, true));
     return h(`button.${style}`, { type: "button", onclick }, text);
   }
 
@@ -60,11 +62,11 @@ export async function show({ main, life, parts: [wanted] }) {
     await removePipeline(name).finally(() => { isRemoving = false; });
   }
 
-  const mirror = kind === "mirror" ? mirrorParts(pipeline, life, button) : null;
+  const mirror = kind === "mirror" ? mirrorParts(() => pipeline, life, button) : null;
   const resync = mirror?.resync ?? ((table, maxDeletes) => confirmResync(pipeline.source.name, [table], maxDeletes));
   const repairButton = steps => steps.some(isRepairStep) && button("main.admin", "Repair…", () => repairPipeline(name));
-  const problems = problemSections({ refresh: () => refresh(), resync: mirror?.resync, repairButton });
-  const tables = tablesCard({ button, resync, hasTables, estimateOf: mirror?.estimateOf });
+  const problems = problemSections({ refresh, resync: mirror?.resync, repairButton });
+  const tables = tablesCard({ button, refresh: () => refreshStatus(), resync, hasTables, estimateOf: mirror?.estimateOf });
   const applications = applicationsCard();
   const runs = verifications();
   const cards = stages(runs.describe);
@@ -87,7 +89,7 @@ export async function show({ main, life, parts: [wanted] }) {
     tables.element, applications.element, mirror?.migrations,
     viewsCard(name, at, life), commandsSection(() => pipeline));
 
-  function draw(progress, run) {
+  function draw(progress) {
     fill(health, badge(pipeline.health));
     say(summary, completeness(pipeline).sentence ?? "");
     verify.hidden = !verifiableSinks(pipeline).length;
@@ -96,30 +98,44 @@ export async function show({ main, life, parts: [wanted] }) {
     pause.hidden = pipeline.sinks.every(isHalted);
     resume.hidden = !connectorsOf(pipeline).some(isHalted);
 
-    const notes = [...pipeline.notes, run && resyncText(run)].filter(Boolean);
+    const notes = [...pipeline.notes, lastResync && resyncText(lastResync)].filter(Boolean);
     if (notice.dataset.notes !== notes.join()) fill(notice, notes.map(note => h("p.finding", {}, withCode(note))));
     notice.dataset.notes = notes.join();
 
     problems.update(pipeline);
     cards.update(pipeline, progress);
-    tables.update(pipeline.tables);
+    tables.update(pipeline);
+    mirror?.update();
     applications.update(pipeline);
   }
 
+  function refresh() {
+    refreshStatus();
+    refreshResync();
+  }
+
   draw();
-  const refresh = life.watch(async signal => {
+  const refreshStatus = life.watch(async signal => {
     // A run stores its result before it ends, so the pipeline that is read next has it.
     await runs.poll(pipeline, signal);
-    const [now, run, sourceHealth] = await Promise.all([
+    const [now, sourceHealth] = await Promise.all([
       // The pipeline disappears before its removal has responded.
-      get(at, signal).catch(error => { if (!isRemoving) throw error; }),
-      hasTables && pipeline.source && isAdmin() && optional(path`/v1/connectors/${pipeline.source.name}/resync`, signal),
+      get(query(at, tables.selection()), signal).catch(error => { if (!isRemoving) throw error; }),
       pipeline.source && optional(path`/v1/connectors/${pipeline.source.name}/health`, signal),
     ]);
     if (!now) return;
 
     pipeline = now;
-    draw(sourceHealth?.progress, run);
-  }, 2000);
+    draw(sourceHealth?.progress);
+  }, () => Math.min(Math.max(2000, pipeline.totals.tables), 5000));
+
+  // Its report has each of its tables.
+  const refreshResync = life.watch(async signal => {
+    if (!hasTables || !pipeline.source || !isAdmin()) return;
+
+    const before = lastResync?.state;
+    lastResync = await optional(path`/v1/connectors/${pipeline.source.name}/resync`, signal);
+    if (lastResync?.state !== before) refreshStatus();
+  }, () => lastResync?.state === "running" ? 2000 : paceOf(lastResync?.tables.length ?? 0));
   return name;
 }

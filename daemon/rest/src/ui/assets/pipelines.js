@@ -1,4 +1,5 @@
 // The home page: each pipeline with how far its data has arrived, and the connectors that belong to none.
+import { alertStatus } from "./alerts.js";
 import { get, path } from "./api.js";
 import { completeness } from "./completeness.js";
 import { CONNECTOR_COLUMNS, byUrgency, connectorRow } from "./connector-row.js";
@@ -30,20 +31,31 @@ function twoLines(kind) {
   } };
 }
 
-/** The first problem, or else the progress of a snapshot, or else the number of risks. */
-function remarkOf({ explanations = [] }, progress) {
+/** The cause of a problem, unless its sentence is that already, and the first step of its action. */
+function helpLines({ headline, summary, action, combined_action: combined }) {
+  const [step] = combined ?? action;
+  const text = step?.sql ?? step?.command;
+  return [
+    headline && h("div.soft.small.clip.sentence", {}, withCode(summary)),
+    step && h("div.small.clip", {}, h("strong", {}, "First step: "), withCode(step.instruction), text && [": ", h("code", {}, text)]),
+  ];
+}
+
+/** The first problem, or else the progress of a snapshot, or else what needs a look. */
+function remarkOf({ explanations = [], sinks }, progress) {
   const problems = problemsIn(explanations);
   if (problems.length) return [withCode(sentenceOf(problems[0])), problems.length > 1 && ` (and ${counted(problems.length - 1, "more problem")})`];
   if (progress) return progressText(progress);
 
-  const risks = explanations.filter(({ level }) => level === "risk");
-  return risks.length > 0 && counted(risks.length, "note");
+  const risks = explanations.filter(({ level }) => level === "risk").length;
+  const letters = sinks.reduce((sum, sink) => sum + (sink.unsent_dead_letters ?? 0), 0);
+  return [risks && counted(risks, "note"), letters && counted(letters, "dead letter record")].filter(Boolean).join(", ");
 }
 
 /** The two lines that say how far the data has arrived. Only a database's tables have a time. */
 function arrival(pipeline) {
-  const { oldest, where } = completeness(pipeline);
-  if (oldest) return [clock(oldest.current_as_of_ms), `${duration(oldest.age_ms)} ago${where}`];
+  const { untilMs, ageMs, where } = completeness(pipeline);
+  if (untilMs) return [clock(untilMs), `${duration(ageMs)} ago${where}`];
   if (!pipeline.sinks.length) return ["–", "no target"];
 
   const lag = pipeline.lag !== null && `lag: ${counted(pipeline.lag, "offset", short)}`;
@@ -54,6 +66,7 @@ function row({ name, kind }) {
   const route = h("div.soft.small.plain.clip");
   const health = h("span");
   const remark = h("div.soft.small.clip.sentence");
+  const help = h("div");
   const tables = twoLines("num");
   const until = twoLines("num");
   const speed = h("td.num");
@@ -61,15 +74,19 @@ function row({ name, kind }) {
   return {
     element: h("tr", {},
       h("td.name.wide", {}, h("a", { href: path`#/pipeline/${name}` }, breakable(name)), kind === "mirror" && [" ", h("span.tag.plain", {}, "mirror")], route),
-      h("td.verdict.wide", {}, health, remark), tables.element, until.element, speed),
+      h("td.verdict.wide", {}, health, remark, help), tables.element, until.element, speed),
     update({ pipeline, source }) {
-      const read = pipeline.tables.filter(one => one.state !== "dropped");
-      const unusual = stateCounts(read).filter(({ name }) => name !== "streaming");
+      const { active } = pipeline.totals;
+      const unusual = stateCounts(pipeline.totals).filter(({ name }) => !["streaming", "dropped", "removed"].includes(name));
+      const [problem] = problemsIn(pipeline.explanations ?? []);
 
       say(route, `${pipeline.source ? addressOf(pipeline.source) : "–"} → ${pipeline.sinks.map(sink => sink.name).join(", ") || "no target"}`);
       fill(health, badge(pipeline.health));
       fill(remark, remarkOf(pipeline, source?.progress));
-      tables.update(hasTables(pipeline) ? count(read.length) : counted(read.length, "topic"), unusual.map(({ name, size }) => `${count(size)} ${name.replaceAll("_", " ")}`).join(", "));
+      // A selection in a command stays while the command does.
+      const lines = h("div", {}, problem && helpLines(problem));
+      if (lines.textContent !== help.textContent) fill(help, lines);
+      tables.update(hasTables(pipeline) ? count(active) : counted(active, "topic"), unusual.map(({ name, size }) => `${count(size)} ${name.replaceAll("_", " ")}`).join(", "));
       until.update(...arrival(pipeline));
       say(speed, rate(source?.records_per_second));
     },
@@ -104,6 +121,7 @@ export function show({ main, life }) {
   const looseList = h("section.card.gap", { hidden: true },
     h("header", {}, h("h2", {}, "Connectors without a pipeline")),
     table("Connectors without a pipeline", CONNECTOR_COLUMNS, looseBody), loosePages.element);
+  const alerts = h("div");
   const toAll = h("a", { href: "#/connectors", hidden: true });
 
   fill(main,
@@ -112,7 +130,7 @@ export function show({ main, life }) {
         h("a.button", { href: "#/new" }, "New connector"),
         h("a.button", { href: "#/new-mirror" }, "New mirror"),
         h("a.button.main", { href: "#/new-pipeline" }, "New pipeline"))),
-    jobs, list, looseList, h("p", {}, toAll));
+    jobs, list, looseList, h("p", {}, toAll), alerts);
 
   function draw() {
     const members = new Set(pipelines.flatMap(connectorsOf).map(({ name }) => name));
@@ -125,6 +143,7 @@ export function show({ main, life }) {
     toAll.hidden = !connectors.size;
     jobs.hidden = connectors.size > 0;
     find.hidden = pipelines.length + loose.length < 10 && !find.value;
+    alerts.hidden = !connectors.size;
     list.hidden = !pipelines.length;
     looseList.hidden = !loose.length;
 
@@ -134,10 +153,11 @@ export function show({ main, life }) {
   }
 
   life.watch(async signal => {
-    const [all, summaries] = await Promise.all([get("/v1/pipelines", signal), get("/v1/connectors", signal)]);
+    const [all, summaries] = await Promise.all([get("/v1/pipelines?tables=0", signal), get("/v1/connectors", signal)]);
     pipelines = all.sort((a, b) => ORDER.indexOf(a.health) - ORDER.indexOf(b.health));
     connectors = new Map(summaries.map(one => [one.name, one]));
     draw();
   });
+  life.watch(async signal => { fill(alerts, await get("/v1/alerts", signal).then(alertStatus, () => null)); }, 15000);
   return "Pipelines";
 }

@@ -1,32 +1,35 @@
 // The buttons that carry out the steps of a problem's action.
 import { get, path, post, put } from "./api.js";
+import { limitField, postWithLimit } from "./delete-limit.js";
 import { ask, h, say, toast } from "./dom.js";
 import { applyButton } from "./remedies.js";
 import { confirmResyncFix } from "./resync.js";
 
 const POLL_MS = 1000;
 
-async function repair({ sink, table }) {
+async function repair({ sink, table }, maxDeletes) {
   const to = path`/v1/connectors/${sink}/verifications`;
-  let run = await post(to, { repair: true, tables: table ? [table] : [] });
+  let run = await postWithLimit(to, { repair: true, tables: table ? [table] : [] }, maxDeletes);
   while (run.state === "running") {
     await new Promise(resolve => { setTimeout(resolve, POLL_MS); });
     run = await get(to);
   }
 
-  if (run.verdict !== "equal") throw new Error(`Sink ${sink} was not found equal: ${run.reason ?? "its page shows why"}`);
+  const reason = run.reason ?? run.tables.find(one => one.repair?.reason)?.repair.reason;
+  if (run.verdict !== "equal") throw new Error(`Sink ${sink} was not found equal: ${reason ?? "its page shows why"}`);
 }
 
 /** One repair follows the other, because the rows of the first also reach the other sinks. */
 function confirmRepairs(repairs) {
   const status = h("p.soft", { role: "status" });
   const text = "The rows that differ are sent again, and every consumer of their topics receives them. "
-    + "Rows that the source lacks are deleted, up to 1 % of a table.";
+    + "Rows that the source lacks are deleted. If there are more than the limit, none is.";
+  const limit = limitField();
 
-  return ask(`Repair ${repairs.map(({ sink }) => sink).join(", ")}?`, [h("p", {}, text), status], "Repair", async () => {
+  return ask(`Repair ${repairs.map(({ sink }) => sink).join(", ")}?`, [h("p", {}, text), limit.element, status], "Repair", async () => {
     for (const one of repairs) {
       say(status, `Repairing ${one.sink}…`);
-      await repair(one);
+      await repair(one, limit.input.value);
     }
   });
 }

@@ -5,9 +5,9 @@ import { changeEvent, changeSummary, changeTable } from "./diff.js";
 /** Characters of a key or value that lists ask for: a change event in JSON begins with some thousands for its schema. */
 export const MAX_CHARS = 20000;
 
-/** The content without its schema. The server decodes it unless it is too long; then JsonConverter's envelope is only removed. */
-function payload({ text, cut, decoded, format }) {
-  if (decoded !== undefined) return decoded;
+/** The content as it is shown everywhere, without its schema. The server decodes it unless it is too long; then JsonConverter's envelope is only removed. */
+export function payload({ text, cut, decoded, as_sent: asSent, format }) {
+  if (decoded !== undefined) return asSent ?? decoded;
   const head = format === "json" && /^\{"schema":(?:null|\{.*?\}),"payload":/.exec(text);
   return head ? text.slice(head[0].length, cut ? undefined : -1) : text;
 }
@@ -56,12 +56,12 @@ export function whole(name, part) {
   const event = part && changeEvent(text);
   return h("div.part", {}, h("div.row.small.soft", {}, h("strong", {}, name), about),
     part?.error && h("p.finding.error", {}, `Decoding failed: ${part.error}`),
-    event ? [changeTable(event), folded("Whole event", text)] : part && block(name, text),
+    event ? [changeTable(event, part.as_sent && changeEvent(part.decoded)), folded("Whole event", text)] : part && block(name, text),
     part && part.format !== "bytes" && text !== part.text && folded(`${part.format === "json" ? "As stored, with its schema" : "Before decoding"}${part.cut ? " (truncated)" : ""}`, part.text));
 }
 
 export const headers = list => list.length > 0 && h("div", {}, h("div.small.soft", {}, h("strong", {}, "Headers")),
-  h("dl.pairs.mono", {}, list.map(({ name, value }) => [h("dt", {}, name), h("dd", {}, value ? value.text : "null")])));
+  h("dl.pairs.mono", {}, list.map(({ name, value }) => [h("dt", {}, name), h("dd", {}, value ? payload(value) : "null")])));
 
 /** A part as the REST API takes it back. */
 export const back = part => part === null ? null : part.format === "bytes" ? { base64: part.text } : part.text;

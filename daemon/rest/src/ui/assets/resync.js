@@ -1,11 +1,8 @@
 // The tables of a CDC source that changed without row events: resynchronizing them, and dismissing their reports.
 import { ask, count, field, fill, h, say, table, toast } from "./dom.js";
-import { callText, get, isAdmin, path, post, remove } from "./api.js";
+import { get, isAdmin, path, post, remove } from "./api.js";
+import { isUnlimited, postWithLimit } from "./delete-limit.js";
 import { paged, pager } from "./pager.js";
-
-/** The limit on deletes that stands for none. JavaScript would round it to a number that the server rejects. */
-const UNLIMITED = "18446744073709551615";
-const isUnlimited = maxDeletes => maxDeletes === Number(UNLIMITED);
 
 function limit(one, maxDeletes) {
   if (maxDeletes && !isUnlimited(maxDeletes)) return `up to ${maxDeletes}`;
@@ -23,11 +20,9 @@ const effects = (plan, maxDeletes) => [
   ...(plan.consumer_groups.length ? [`These consumer groups receive the rows too: ${plan.consumer_groups.join(", ")}.`] : [])];
 
 export async function confirmResync(name, tables, maxDeletes, { all = false, caution } = {}) {
-  const deletes = isUnlimited(maxDeletes) ? UNLIMITED : maxDeletes ?? null;
-  const send = isDryRun => callText("POST", path`/v1/connectors/${name}/resync`,
-    `{"tables": ${JSON.stringify(tables)}, "all": ${all}, "max_deletes": ${deletes}, "dry_run": ${isDryRun}}`);
+  const send = isDryRun => postWithLimit(path`/v1/connectors/${name}/resync`, { tables, all, dry_run: isDryRun }, maxDeletes);
 
-  const plan = JSON.parse(await send(true));
+  const plan = await send(true);
   const content = [caution && h("p", {}, h("strong", {}, caution)), paged(h("ul.effects", { tabindex: "0" }), effects(plan, maxDeletes), line => h("li", {}, line))];
   return ask(`Resynchronize ${tables.join(", ") || name}`, content, "Resynchronize", () => send(false), { danger: Boolean(caution) });
 }

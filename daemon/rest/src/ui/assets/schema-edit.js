@@ -1,5 +1,5 @@
 // Dialogs that change the schema registry. Each resolves to whether it changed something, unless it says otherwise.
-import { ask, choice, field, fill, h, pretty, state, toast } from "./dom.js";
+import { ask, choice, field, fill, h, inputMessage, pretty, state, toast } from "./dom.js";
 import { path, post, put, remove } from "./api.js";
 
 const TYPES = [["AVRO", "Avro"], ["JSON", "JSON Schema"], ["PROTOBUF", "Protobuf"]];
@@ -11,7 +11,7 @@ export async function register(from) {
   const type = choice(TYPES, from?.schemaType ?? "AVRO"), text = h("textarea", { rows: "14", required: true, spellcheck: "false" });
   text.value = from ? pretty(from.schema) : "";
   const body = () => ({ schema: text.value, schemaType: type.value, references: from?.references });
-  const verdict = h("div", { role: "status" });
+  const verdict = inputMessage("div", { role: "status" });
   async function check() {
     try {
       const { is_compatible, messages = [] } = await post(`${path`/registry/compatibility/subjects/${from.subject}/versions`}?verbose=true`, body());
@@ -20,7 +20,6 @@ export async function register(from) {
       fill(verdict, h("p.finding.error", {}, error.message));
     }
   }
-  text.addEventListener("input", () => fill(verdict));
   const name = () => from?.subject ?? subject.value.trim();
   const done = await ask(from ? `New version of ${from.subject}` : "Register a schema", [h("div.row", {}, !from && field("Subject", subject), field("Type", type)), field("Definition", text),
     from && h("div.row", {}, h("button", { type: "button", onclick: check }, "Check compatibility")), verdict], "Register", async () => {

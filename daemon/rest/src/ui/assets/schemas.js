@@ -3,8 +3,8 @@ import { choice, counted, field, fill, h, pretty, rows, say, table } from "./dom
 import { get, path } from "./api.js";
 import { deleteSubject, deleteVersion, register, setCompatibility } from "./schema-edit.js";
 
-export async function show({ main, life, parts: [subject], parameters }) {
-  return subject ? one(main, life, subject, parameters) : all(main, life);
+export async function show({ main, life, parts: [subject] }) {
+  return subject ? one(main, life, subject) : all(main, life);
 }
 
 function all(main, life) {
@@ -29,17 +29,22 @@ function all(main, life) {
   return "Schemas";
 }
 
-async function one(main, life, subject, parameters) {
+async function one(main, life, subject) {
+  const load = signal => Promise.all([path`/registry/subjects/${subject}/versions`, `${path`/registry/config/${subject}`}?defaultToGlobal=true`].map(to => get(to, signal)));
+  const refresh = await life.follow(load, ([versions, level]) => draw(main, life, subject, { versions, level, refresh: () => refresh() }), 10000);
+  return subject;
+}
+
+function draw(main, life, subject, { versions, level, refresh }) {
   const at = path`/registry/subjects/${subject}/versions`;
-  const versions = await get(at, life.signal);
-  const level = await get(`${path`/registry/config/${subject}`}?defaultToGlobal=true`, life.signal);
-  const wanted = parameters.get("version") || String(versions.at(-1));
+  const chosen = Number(new URLSearchParams(location.hash.split("?")[1]).get("version"));
+  const wanted = String(versions.includes(chosen) ? chosen : versions.at(-1));
   const version = choice(versions.map(number => [String(number), String(number)]).reverse(), wanted);
   const about = h("p.soft"), text = h("pre.sunk", { tabindex: "0", role: "group", "aria-label": "Schema" });
   let found = null;
   const reload = () => {
     history.replaceState(null, "", path`#/schemas/${subject}`);
-    one(main, life, subject, new URLSearchParams()).catch(life.failed);
+    refresh();
   };
   const button = (kind, label, dialog, after = reload) => h(`button.${kind}`, { type: "button", onclick: async () => { if (await dialog()) after(); } }, label);
   const actions = h("div.row", { hidden: true }, button("operate", "New version…", () => register(found)),
@@ -59,6 +64,5 @@ async function one(main, life, subject, parameters) {
     history.replaceState(null, "", `#/schemas/${encodeURIComponent(subject)}?version=${version.value}`);
     load().catch(life.failed);
   });
-  await load();
-  return subject;
+  load().catch(life.failed);
 }

@@ -4,8 +4,12 @@ import { get } from "./api.js";
 import { createAcl, deleteAcl, describe, words } from "./acls.js";
 
 export async function show({ main, life }) {
-  const { kafka_users, acls, rest_users } = await get("/v1/users", life.signal);
-  const change = dialog => async () => { if (await dialog()) show({ main, life }).catch(life.failed); };
+  const refresh = await life.follow(signal => get("/v1/users", signal), now => draw(main, now, () => refresh()), 10000);
+  return "Users and ACLs";
+}
+
+function draw(main, { kafka_users, acls, rest_users }, refresh) {
+  const change = dialog => async () => { if (await dialog()) refresh(); };
   const aclRow = acl => [...aclCells(acl), h("button.danger", { type: "button", "aria-label": `Delete: ${describe(acl)}`, onclick: change(() => deleteAcl(acl)) }, "Delete")];
   fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Users and ACLs"), h("p.lead", {}, "Manage users with ", h("code", {}, "levada users"), ".")),
     acls && h("button", { type: "button", onclick: change(createAcl) }, "New ACL…")),
@@ -16,7 +20,6 @@ export async function show({ main, life }) {
     card("ACLs", ["Principal", "Permission", "Operation", "Resource", "Name", "Pattern", "Host", "Actions"], acls?.map(aclRow),
       acls ? "There are no ACLs." : "Authorization is off, because authorizer.class.name is not set: every Kafka client may do everything."),
     acls && h("p.soft.gap", {}, "A deny overrides any allow. The users in super.users need no ACL."));
-  return "Users and ACLs";
 }
 
 const aclCells = acl => [acl.principal, acl.permission === "ALLOW" ? state("Allow", "good") : state("Deny", "bad"),

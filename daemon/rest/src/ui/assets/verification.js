@@ -1,6 +1,7 @@
 // The comparison of a sink's target with its source: starting one, its progress and its result.
 import { ago, ask, count, fill, h, say, table, toast } from "./dom.js";
 import { get, isAdmin, path, post, remove } from "./api.js";
+import { limitField, postWithLimit } from "./delete-limit.js";
 import { pager } from "./pager.js";
 
 const words = name => name.replace("_", " ");
@@ -33,7 +34,9 @@ export function verificationCard(name, refresh) {
     const others = last.other_sinks.length ? `, including ${last.other_sinks.join(", ")}` : "";
     const extra = last.id === "" ? "" : `: ${count(last.tables.reduce((sum, one) => sum + (one.differences.extra ?? 0), 0))} at the last verification`;
     const text = `The differing rows are read again, and extra rows are deleted${extra}. Every consumer of the topics receives these events${others}.`;
-    ask(`Repair the target of ${name}`, [h("p.soft", {}, text)], "Repair", () => post(to, { repair: true })).then(refresh);
+    const limit = limitField();
+    const send = () => postWithLimit(to, { repair: true }, limit.input.value);
+    ask(`Repair the target of ${name}`, [h("p.soft", {}, text), limit.element], "Repair", send).then(refresh);
   });
   const element = h("section.card", { hidden: true, "aria-label": "Verification" },
     h("header", {}, h("h2", {}, "Verification"), h("span.grow"), repair, start, cancel), h("div.pad.detail", {}, bar, about), results, pages.element);
