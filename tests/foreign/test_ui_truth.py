@@ -93,7 +93,7 @@ def test_a_page_ends_with_its_session_and_a_reader_gets_no_form(browser, daemons
 
 
 @pytest.mark.slow
-def test_topics_and_histories_follow_changes_from_elsewhere(view, unique, scratch):
+def test_topics_and_histories_follow_changes_from_elsewhere(view, unique, server):
     worker = connect.Connect(view.url)
     name = unique("followed")
     make_topic(worker, name)
@@ -108,8 +108,8 @@ def test_topics_and_histories_follow_changes_from_elsewhere(view, unique, scratc
     worker.call("DELETE", f"/v1/topics/{name}")
     expect(page.get_by_role("alert")).to_contain_text("Not found")
 
-    config = {"connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector", "topics": name,
-              "connection.url": f"jdbc:sqlite:{scratch}/copy.db", "connection.password": "first-secret"}
+    config = {"connector.class": "PostgresSink", "topics": name, "connection.username": "postgres",
+              "connection.url": f"jdbc:postgresql://127.0.0.1:{server.port}/postgres", "connection.password": "first-secret"}
     assert worker.create(name, config, initial_state="STOPPED").status == 201
     view.open(f"connector/{name}/history")
     worker.call("PATCH", f"/connectors/{name}/config", {"connection.password": "second-secret"})
