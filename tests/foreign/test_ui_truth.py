@@ -214,8 +214,8 @@ def test_a_repair_gets_the_limit_that_it_needs(shops, view):
 @pytest.mark.slow
 def test_a_table_that_is_not_captured_comes_first_and_the_home_page_has_its_first_step(shops, view):
     shop = shops()
-    shop.sql("CREATE UNLOGGED TABLE scratchpad (id int PRIMARY KEY)")
-    shop.create(**{"table.include.list": "public.*"})
+    shop.sql("CREATE TABLE scratchpad (line text)")
+    shop.create(**{"replica.identity.autoset.keyless": "false"})
 
     page = view.open(f"pipeline/{shop.name}")
     expect(page.locator("tbody tr").first).to_contain_text("public.scratchpadNot captured", timeout=PATIENCE_MS)
