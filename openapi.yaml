@@ -3473,7 +3473,7 @@ components:
           age_ms: {type: [integer, "null"], description: "The age of that time, or else how long an overdue or outdated copy has had no evidence"}
           waits_for: {enum: [upstream, source, read, comparison, sink, null], description: Only beyond the sink's freshness.max.age.ms}
           verdict: {enum: [equal, not_verifiable, inconclusive, different, null]}
-          equal_at_ms: {type: [integer, "null"], description: When a verification or the audit last found it equal}
+          equal_at_ms: {type: [integer, "null"], description: When a verification or the audit last found all its compared copies equal; null while one is out of date}
           is_out_of_reach: {type: boolean, description: Whether it is too large for the audit's budget}
     EditEffects:
       type: array

@@ -1,12 +1,15 @@
 """What the audit costs the database, the node and a bucket, and what it does to the latency of pgbench.
 
-It measures one pass over all tables. A run keeps to its pace, so that takes a hundred times as long as a verification.
-LEVADA_BIN names the binary. `--audit-scale` shortens the wait, and the shares are then those of that scale."""
+The costs are those of one pass over all tables, which runs without pauses so that it ends within minutes. The latency is
+measured at the default pace. LEVADA_BIN names the binary."""
 import argparse
+import contextlib
 import pathlib
 import re
 import subprocess
 import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import requests
@@ -25,10 +28,16 @@ MANY_TABLES = 200
 ROWS_OF_EACH = 1000
 LARGE_ROWS = 5_000_000
 PGBENCH_RATE = 200
-PGBENCH_SECONDS = 60
-MAX_WAIT_SECONDS = 86_400
+PGBENCH_SECONDS = 30
+IDLE_SECONDS = 5
+# The least scale without pauses. The first pass is then due after 36 s, and the second after 14 minutes.
+FULL_SPEED = 100
+# A pass is then due at once, and has ranges of 2,000 rows.
+SHORT_RANGES = 100_000
 # Only the audit's statements have this form once the first read is over.
 AUDIT_STATEMENTS = r"duration: ([\d.]+) ms  (?:statement|execute \S+): COPY \(SELECT"
+LATER_RANGE = r'"id" >= \d'
+EQUAL_TABLES = r"^levada_connect_table_equal_timestamp_seconds\S+ [1-9]"
 
 
 class Store:
@@ -62,63 +71,133 @@ def latency_p99_ms(source: Database, seconds: int) -> float:
     return micros[len(micros) * 99 // 100] / 1000
 
 
-def equal_times(own: Node) -> list[int]:
-    metrics = requests.get(f"{own.daemon.rest_url}/metrics", timeout=60).text
-    return [int(time) for time in re.findall(r"^levada_connect_table_equal_timestamp_seconds\S+ (\d+)", metrics, re.MULTILINE)]
+class Audit:
+    """A pipeline from PostgreSQL to files in a bucket, and the costs of its audit."""
+
+    def __init__(self, shape: Shape, source: Database, own: Node, store: Store, url: str) -> None:
+        self.shape = shape
+        self.source = source
+        self.node = own
+        self.store = store
+        self.sink = lake_costs.bucket_sink("files", url) | {"preset": "changes", "rotate.schedule.interval.ms": "5000"}
+        self.log = pathlib.Path(source.server.home, "log")
+
+    def set_scale(self, scale: int) -> None:
+        self.node.configure("lake", self.sink | {"verify.audit.scale": str(scale)})
+
+    def load(self) -> None:
+        pipeline.fill(self.source.server, self.shape)
+        self.source.run(["ALTER DATABASE postgres SET log_min_duration_statement = 0"])
+        self.node.configure("shop", self.source.source())
+        self.set_scale(0)
+
+        command = [self.node.daemon.binary, "freshness", "lake", "--until", "now", "--wait", "900s", "--url", self.node.daemon.rest_url]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+    def log_since(self, position: int) -> str:
+        with self.log.open("rb") as log:
+            log.seek(position)
+            return log.read().decode(errors="replace")
+
+    def statement_times_ms(self, position: int) -> list[float]:
+        return [float(ms) for ms in re.findall(AUDIT_STATEMENTS, self.log_since(position))]
+
+    def cpu_share(self, work: Callable[[], object]) -> float:
+        began = time.monotonic()
+        cpu = cpu_seconds(self.node.daemon.pid)
+        work()
+        return float(cpu_seconds(self.node.daemon.pid) - cpu) / (time.monotonic() - began)
+
+    def wait_for_pass(self) -> None:
+        def is_over() -> bool:
+            # The metrics cost the node some CPU too.
+            time.sleep(3)
+            metrics = requests.get(f"{self.node.daemon.rest_url}/metrics", timeout=60).text
+            return len(re.findall(EQUAL_TABLES, metrics, re.MULTILINE)) == self.shape.tables
+
+        self.node.wait(is_over, "all tables are found equal")
+
+    def measure_pass(self) -> None:
+        # The node's idle work is not the audit's.
+        time.sleep(IDLE_SECONDS)
+        idle_share = self.cpu_share(lambda: time.sleep(IDLE_SECONDS))
+
+        position = self.log.stat().st_size
+        self.store.requests = self.store.writes = self.store.bytes = 0
+        self.set_scale(FULL_SPEED)
+
+        began = time.monotonic()
+        share = self.cpu_share(self.wait_for_pass)
+        seconds = time.monotonic() - began
+
+        statements = self.statement_times_ms(position)
+        figure("audit pass", tables=self.shape.tables, rows=self.shape.rows, seconds=seconds,
+               statement_seconds=sum(statements) / 1000, longest_statement_ms=max(statements),
+               node_cpu_seconds=(share - idle_share) * seconds,
+               requests=self.store.requests, writes=self.store.writes, megabytes=self.store.bytes / 1e6)
+
+    def wait_for_statement(self, pattern: str) -> None:
+        position = self.log.stat().st_size
+        self.node.wait(lambda: re.search(pattern, self.log_since(position)), f"the log has {pattern}")
+
+    def continue_at_default_pace(self) -> None:
+        """At the default scale, a new pass is due only after a day, but the next range of an unfinished one at once."""
+        self.set_scale(SHORT_RANGES)
+        self.wait_for_statement(LATER_RANGE)
+
+        self.node.worker.put("/connectors/lake/stop")
+        self.node.worker.wait_for_states("lake", "STOPPED")
+        self.set_scale(1)
+
+        # The run ends at the reconciler's next step.
+        time.sleep(3)
+        self.node.worker.put("/connectors/lake/resume")
+        self.wait_for_statement(LATER_RANGE)
+
+    def measure_latency(self, seconds: int) -> None:
+        self.source.run(["CREATE DATABASE load"])
+        pgbench(self.source, "-i")
+
+        latencies: list[float] = []
+        idle_share = self.cpu_share(lambda: latencies.append(latency_p99_ms(self.source, seconds)))
+
+        # A run works for its first second without a pause.
+        self.continue_at_default_pace()
+        time.sleep(3)
+
+        position = self.log.stat().st_size
+        share = self.cpu_share(lambda: latencies.append(latency_p99_ms(self.source, seconds)))
+
+        statements = self.statement_times_ms(position)
+        figure("audit at its pace", statements=len(statements), session_percent=sum(statements) / 10 / seconds,
+               node_percent=100 * (share - idle_share), p99_ms_without=latencies[0], p99_ms_with=latencies[1])
 
 
-def statement_times_ms(source: Database, since: int) -> list[float]:
-    log = pathlib.Path(source.server.home, "log").read_text()[since:]
-    return [float(ms) for ms in re.findall(AUDIT_STATEMENTS, log)]
-
-
-def measure(shape: Shape, options: argparse.Namespace) -> None:
+@contextlib.contextmanager
+def audit(name: str, shape: Shape) -> Iterator[Audit]:
     store = Store()
-    seconds = max(5, round(PGBENCH_SECONDS * options.audit_size))
 
     with (
         database("postgres") as source,
-        node(levada.BINARY) as own,
-        iceberg_servers.moto(fresh("audit-store")) as moto,
+        node(levada.BINARY, f"audit-{name}") as own,
+        iceberg_servers.moto(None) as moto,
         iceberg_servers.proxy(moto, store.forward) as url,
     ):
-        pipeline.fill(source.server, shape)
-        source.run(["CREATE DATABASE load", "ALTER DATABASE postgres SET log_min_duration_statement = 0"])
-        pgbench(source, "-i")
+        yield Audit(shape, source, own, store, url)
 
-        sink = lake_costs.bucket_sink("files", url) | {"preset": "changes"}
-        own.configure("shop", source.source())
-        own.configure("lake", sink | {"verify.audit.scale": "0"})
-        subprocess.run([own.daemon.binary, "freshness", "lake", "--until", "now", "--wait", "3600s", "--url", own.daemon.rest_url],
-                       check=True, stdout=subprocess.DEVNULL)
 
-        # The node's idle work is not the audit's.
-        idle_since = cpu_seconds(own.daemon.pid)
-        without_audit = latency_p99_ms(source, seconds)
-        idle_share = (cpu_seconds(own.daemon.pid) - idle_since) / seconds
-
-        log_start = len(pathlib.Path(source.server.home, "log").read_text())
-        own.configure("lake", sink | {"verify.audit.scale": str(options.audit_scale)})
-        time.sleep(3600 / options.audit_scale)
-
-        store.requests = store.writes = store.bytes = 0
-        began, cpu = time.monotonic(), cpu_seconds(own.daemon.pid)
-        with_audit = latency_p99_ms(source, seconds)
-        while len(times := equal_times(own)) < shape.tables or not all(times):
-            assert time.monotonic() < began + MAX_WAIT_SECONDS, "some tables were not found equal"
-            time.sleep(5)
-
-        elapsed = time.monotonic() - began
-        statements = statement_times_ms(source, log_start)
-        figure("audit", tables=shape.tables, rows=shape.rows, scale=options.audit_scale, seconds=elapsed,
-               database_percent=sum(statements) / 10 / elapsed, longest_statement_ms=max(statements),
-               node_percent=100 * ((cpu_seconds(own.daemon.pid) - cpu) / elapsed - idle_share),
-               requests=store.requests, writes=store.writes, megabytes=store.bytes / 1e6,
-               p99_ms_without=without_audit, p99_ms_with=with_audit)
+def measure_costs(own: Audit) -> None:
+    own.load()
+    own.measure_pass()
 
 
 def main(options: argparse.Namespace) -> None:
     tables = max(2, round(MANY_TABLES * options.audit_size))
+    rows = round(LARGE_ROWS * options.audit_size)
 
-    measure(Shape(tables * ROWS_OF_EACH, tables=tables), options)
-    measure(Shape(round(LARGE_ROWS * options.audit_size)), options)
+    with audit("large", Shape(rows)) as large:
+        # The audit of small tables mostly waits, so the two passes run at the same time.
+        with audit("many", Shape(tables * ROWS_OF_EACH, tables=tables)) as many, ThreadPoolExecutor() as pool:
+            list(pool.map(measure_costs, [many, large]))
+
+        large.measure_latency(max(5, round(PGBENCH_SECONDS * options.audit_size)))

@@ -93,7 +93,6 @@ def main():
     parser.add_argument("--verified", type=lambda text: [int(rows) for rows in text.split(",")], default=[1_000_000, 10_000_000],
                         help="rows of the tables that the verify section compares, comma-separated")
     parser.add_argument("--audit-size", type=float, default=1, help="factor for the numbers of tables, rows and seconds of the audit section")
-    parser.add_argument("--audit-scale", type=float, default=1, help="its verify.audit.scale")
     parser.add_argument("--costs", nargs="+", choices=list(verify_costs.PARTS), default=list(verify_costs.PARTS), help="rows of verify-costs")
     parser.add_argument("--shapes", nargs="+", choices=list(shapes.SHAPES), default=list(shapes.SHAPES), help="rows of the shapes section")
     parser.add_argument("--shape-size", type=float, default=1.0, help="factor for its numbers of tables, rows and seconds")

@@ -1,6 +1,7 @@
 """The audit finds damage that no log shows, repairs what is safe, and is silent without damage."""
 import itertools
 import os
+import pathlib
 import random
 import re
 import time
@@ -10,6 +11,7 @@ from typing import Any
 import pytest
 
 import connect
+import iceberg_servers
 import levada
 import postgres
 from iceberg_readers import Warehouse
@@ -22,6 +24,8 @@ from test_data_health import Page, expect_health, health, problems, run_remedy
 
 # A day of the audit then takes five seconds.
 FAST = {"verify.audit.scale": "17280"}
+# A range then has 200 rows.
+SMALL_RANGES = {"verify.audit.scale": "1000000"}
 ROWS = 200
 SEEDS = int(os.environ.get("LEVADA_TEST_SEEDS", "1"))
 UNDAMAGED_SECONDS = int(os.environ.get("LEVADA_AUDIT_SECONDS", "3600"))
@@ -44,6 +48,15 @@ def wait_for_proof(pipe: Pipeline, sink: str = "lake") -> None:
 
 def unlogged(server: Any, statements: str) -> None:
     server.sql(f"SET sql_log_bin = 0; {statements}")
+
+
+def log_statements(server: postgres.Server) -> None:
+    server.sql("ALTER DATABASE postgres SET log_statement = 'all'")
+
+
+def range_starts(server: postgres.Server) -> set[int]:
+    """The keys at which the scans of ranges have begun."""
+    return {int(key) for key in re.findall(r'"id" >= (-?\d+)', pathlib.Path(server.home, "log").read_text())}
 
 
 def current_tables(daemon: levada.Daemon) -> tuple[Warehouse, dict[str, str]]:
@@ -71,27 +84,63 @@ def test_unlogged_changes_are_repaired_within_the_limit_on_deletes(daemons: Any,
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(2000)
 def test_a_large_table_is_compared_by_ranges_and_one_without_a_key_is_out_of_reach(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id bigint PRIMARY KEY); INSERT INTO copy.t SELECT g * 3 FROM generate_series(1, 2100000) g;"
            "CREATE TABLE copy.bag (id int); ALTER TABLE copy.bag REPLICA IDENTITY FULL; INSERT INTO copy.bag SELECT generate_series(1, 30000)")
+    log_statements(pg)
     daemon = daemons()
-    pipe = Pipeline(daemon, pg, current_tables(daemon)[1] | FAST)
+    pipe = Pipeline(daemon, pg, current_tables(daemon)[1] | {"verify.audit.scale": "100"})
 
     levada.wait_for(lambda: max(equal_times(pipe), default=0) > 0, 1800, daemon.log_tail)
+    assert range_starts(pg) == {6_000_003}
     assert re.search(r"copy\.bag .* out of reach", cli(daemon, "pipelines", "show", "shop").stdout)
     expect_health(pipe.worker, "lake", "HEALTHY")
 
 
+def test_a_current_table_is_compared_by_ranges_and_written_again_after_it_loses_a_file(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id bigint PRIMARY KEY); INSERT INTO copy.t SELECT g * 3 FROM generate_series(-249, 250) g")
+    log_statements(pg)
+    daemon = daemons()
+    warehouse, sink = current_tables(daemon)
+    pipe = Pipeline(daemon, pg, sink | SMALL_RANGES)
+
+    wait_for_proof(pipe)
+    assert range_starts(pg) == {-147, 453}
+
+    for file in (daemon.directory / "current").rglob("*.parquet"):
+        file.unlink()
+    wait_for_proof(pipe)
+    assert len(warehouse.load("shop.copy.t").scan().to_arrow()) == 500
+
+
 @pytest.mark.slow
-def test_a_lost_file_of_a_current_table_is_written_again_and_a_moved_plain_file_is_a_note(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+def test_a_lost_iceberg_bucket_is_reported(daemons: Any, pg: postgres.Server, tmp_path: pathlib.Path) -> None:  # noqa: F811
+    pg.sql("CREATE SCHEMA copy")
+    create_tables(pg, "t")
+
+    with iceberg_servers.moto(tmp_path) as url:
+        warehouse = Warehouse(f"s3://{iceberg_servers.BUCKET}/tables", s3=url)
+        pipe = Pipeline(daemons(), pg, HISTORY | warehouse.sink_keys() | FAST)
+        wait_for_proof(pipe)
+
+        store = iceberg_servers.s3_client(url)
+        for listed in store.list_objects_v2(Bucket=iceberg_servers.BUCKET)["Contents"]:
+            store.delete_object(Bucket=iceberg_servers.BUCKET, Key=listed["Key"])
+        store.delete_bucket(Bucket=iceberg_servers.BUCKET)
+
+        levada.wait_for(lambda: health(pipe.worker, "lake")["health"] != "HEALTHY", 180, pipe.daemon.log_tail)
+        assert cli(pipe.daemon, "freshness", "lake", "--until", "now").returncode != 0
+        assert not re.search(r"copy\.t .* ago", cli(pipe.daemon, "pipelines", "show", "shop").stdout)
+
+
+@pytest.mark.slow
+def test_a_moved_plain_file_is_a_note(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("CREATE SCHEMA copy")
     create_tables(pg, "t")
     daemon = daemons()
-    warehouse, sink = current_tables(daemon)
     pipe = Pipeline(daemon, pg, FILES | FAST)
-    create(daemon, current=sink | FAST)
     wait_for_proof(pipe)
-    wait_for_proof(pipe, "current")
 
     for file in pipe.directory("t").glob("*.parquet"):
         file.unlink()
@@ -100,91 +149,98 @@ def test_a_lost_file_of_a_current_table_is_written_again_and_a_moved_plain_file_
     expect_health(pipe.worker, "lake", "HEALTHY")
     assert list(pipe.directory("t").glob("*.parquet")) == []
 
-    for file in (daemon.directory / "current").rglob("*.parquet"):
-        file.unlink()
-    wait_for_proof(pipe, "current")
-    assert len(warehouse.load("shop.copy.t").scan().to_arrow()) == ROWS
 
-
-@pytest.mark.parametrize("has_checkpoint", [pytest.param(False, marks=pytest.mark.slow), True])
+@pytest.mark.parametrize("afterwards", [pytest.param("nothing", marks=pytest.mark.slow), "checkpoint", pytest.param("restart", marks=pytest.mark.slow)])
 def test_a_restored_server_replaces_no_row_and_an_ordinary_restart_withdraws_nothing(
-    daemons: Any, pg: postgres.Server, has_checkpoint: bool,  # noqa: F811
+    daemons: Any, pg: postgres.Server, afterwards: str,  # noqa: F811
 ) -> None:
     pg.sql(f"CREATE SCHEMA copy; {TABLE}; {FILLER}")
     pipe = Pipeline(daemons(), pg, **ONLY_COPY)
     pipe.expect("t", "id, v", [(1, 1)])
+    pg.sql("INSERT INTO copy.t VALUES (2, 1)")
+    pipe.expect("t", "id, v", [(1, 1), (2, 1)])
 
     pipe.stop()
     pg.stop()
     directories = copy_data(pg, "backup")
     pg.start()
+    pg.sql("CHECKPOINT")
     pipe.resume()
     pg.sql("INSERT INTO outside.filler VALUES (repeat('x', 1000)); UPDATE copy.t SET v = 2")
-    pipe.expect("t", "id, v", [(1, 2)])
-    assert pipe.changed_tables() == set()
+    pipe.expect("t", "id, v", [(1, 2), (2, 2)])
+    assert "suspected restore" not in pipe.worker.get("/connectors/shop/offsets").text
 
     pipe.stop()
     pg.stop()
     restore(*directories)
     pg.start()
     grow_log(pg)
-    if has_checkpoint:
+    if afterwards == "checkpoint":
         pg.sql("CHECKPOINT")
+    elif afterwards == "restart":
+        pg.stop()
+        pg.start()
     pipe.resume()
 
-    # A later checkpoint replaces the one that proves the restore.
-    connector, kind = ("lake", "needs_resync") if has_checkpoint else ("shop", "awaiting_resumption")
+    # Both replace the checkpoint that proves the restore, so that only the slot shows it.
+    connector, kind = ("shop", "awaiting_resumption") if afterwards == "nothing" else ("lake", "needs_resync")
     levada.wait_for(lambda: problems(pipe.worker, connector, kind), 120, pipe.daemon.log_tail)
     assert cli(pipe.daemon, "freshness", "lake", "--until", "now").returncode != 0
     assert cli(pipe.daemon, "repair", "shop", "--yes").returncode != 0
-    pipe.expect("t", "id, v", [(1, 2)])
+    pipe.expect("t", "id, v", [(1, 2), (2, 2)])
 
     assert cli(pipe.daemon, "resync", "shop", "--all", "--yes").returncode == 0
-    pipe.expect("t", "id, v", [(1, 1)])
+    pipe.expect("t", "id, v", [(1, 1), (2, 1)])
 
 
-@pytest.mark.slow
-def test_no_repair_deletes_the_rows_of_a_copy_after_a_restore_without_a_trace(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
-    pg.sql(f"CREATE SCHEMA copy; {FILLER}")
-    create_tables(pg, "t")
+@pytest.mark.parametrize("preset", ["mirror", pytest.param("changes", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("database", ["mariadb", pytest.param("postgres", marks=pytest.mark.slow)], indirect=True)
+def test_no_repair_deletes_the_rows_of_a_copy_after_a_restore_without_a_trace(daemons: Any, database: Any, preset: str) -> None:  # noqa: F811
+    is_postgres = isinstance(database, postgres.Server)
+    create_tables(database, "t")
+    database.sql("INSERT INTO copy.t SELECT id + 1000, n FROM copy.t")
     daemon = daemons()
     warehouse, sink = current_tables(daemon)
-    worker = create(daemon, shop=source(pg, **ONLY_COPY), current=sink | FAST)
+    if preset == "mirror":
+        sink = {key: value for key, value in sink.items() if "upsert" not in key}
+    sink |= {"preset": preset}
+    worker = create(daemon, shop=source(database, preset=preset), copy=sink | {"verify.audit.scale": "0.001"})
 
-    def rows() -> int:
-        return len(warehouse.load("shop.copy.t").scan().to_arrow())
+    def keys() -> set[int]:
+        return set(warehouse.load("copy.t" if preset == "mirror" else "shop.copy.t").scan().to_arrow()["id"].to_pylist())
 
     def wait_for_copy() -> None:
-        assert cli(daemon, "freshness", "current", "--until", "now", "--wait", "100s").returncode == 0
+        assert cli(daemon, "freshness", "copy", "--until", "now", "--wait", "100s").returncode == 0
 
-    wait_for_copy()
-    pg.stop()
-    directories = copy_data(pg, "backup")
-    pg.start()
-    pg.sql("INSERT INTO copy.t VALUES (5000, 0)")
-    wait_for_copy()
+    def expect_wait() -> None:
+        levada.wait_for(lambda: "only good rows" in str(problems(worker, "shop", "table_changed")), 120, daemon.log_tail)
+        assert cli(daemon, "repair", "shop", "--yes").returncode == 4
+        assert 1100 in keys()
 
-    # The second start replaces the checkpoint that would show the restore.
+    # For the source, that is a restart of a server which has lost a row. The row is in the second range.
+    wait_for_copy()
+    levada.wait_for(lambda: Page(daemon.rest_url).values("levada_connect_table_equal_timestamp_seconds", connector="copy"), 60, daemon.log_tail)
     worker.put("/connectors/shop/stop")
     worker.wait_for_states("shop", "STOPPED")
-    pg.stop()
-    restore(*directories)
-    pg.start()
-    for _ in range(3):
-        grow_log(pg)
-    pg.stop()
-    pg.start()
+    if is_postgres:
+        publication = database.sql("SELECT pubname FROM pg_publication")
+        database.sql(f"ALTER PUBLICATION {publication} SET (publish = 'insert'); DELETE FROM copy.t WHERE id = 1100;"
+                     f"ALTER PUBLICATION {publication} SET (publish = 'insert, update, delete, truncate')")
+    else:
+        unlogged(database, "DELETE FROM copy.t WHERE id = 1100")
+    database.stop()
+    database.start()
     worker.put("/connectors/shop/resume")
-    levada.wait_for(lambda: problems(worker, "current", "target_differs"), 120, daemon.log_tail)
+    assert worker.call("PATCH", "/connectors/copy/config", SMALL_RANGES).status == 200
+    expect_wait()
 
-    assert cli(daemon, "repair", "shop", "--yes").returncode == 4
-    pg.sql("ALTER TABLE copy.t ADD COLUMN r float DEFAULT random()")
-    levada.wait_for(lambda: "only good rows" in str(problems(worker, "current", "needs_resync")), 120, daemon.log_tail)
-    assert rows() == ROWS + 1
+    database.sql("ALTER TABLE copy.t ALTER n TYPE text" if is_postgres else "ALTER TABLE copy.t MODIFY n text")
+    levada.wait_for(lambda: str(worker.get("/connectors/shop/offsets").body).count("'certainty'") > 1, 120, daemon.log_tail)
+    expect_wait()
 
     assert cli(daemon, "resync", "shop", "--all", "--yes").returncode == 0
     wait_for_copy()
-    assert rows() == ROWS
+    assert len(keys()) == 2 * ROWS - 1
 
 
 @pytest.mark.slow

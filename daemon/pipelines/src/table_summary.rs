@@ -23,10 +23,12 @@ pub(crate) fn merge(tables: &mut Tables, table: TableStatus) {
     let is_out_of_reach = known.is_out_of_reach || table.is_out_of_reach;
 
     // A sink that is never compared, such as a webhook, must not hide the proof of the others.
-    let equal_at_ms = known.equal_at_ms.into_iter().chain(table.equal_at_ms).min();
+    let oldest = [&*known, &table].into_iter().filter(|it| it.is_compared).map(|it| it.equal_at_ms).min();
+    let is_compared = oldest.is_some();
+    let equal_at_ms = oldest.flatten();
 
     let worst = if badness(&table) > badness(known) { table } else { std::mem::take(known) };
-    *known = TableStatus { standing, lag, age_ms, verdict, equal_at_ms, is_out_of_reach, ..worst };
+    *known = TableStatus { standing, lag, age_ms, verdict, equal_at_ms, is_compared, is_out_of_reach, ..worst };
 }
 
 /// A table is complete only as far as each of its `copies` is.
@@ -64,6 +66,22 @@ pub(crate) fn mark_removed(tables: &mut Tables, source: &Config) {
 mod tests {
     use super::*;
     use levada_verify::Verdict;
+
+    #[test]
+    fn a_table_was_last_equal_when_all_its_compared_copies_were() {
+        let copy = |is_compared, equal_at_ms| TableStatus { is_compared, equal_at_ms, ..TableStatus::default() };
+
+        for (other, expected) in
+            [(copy(true, Some(3)), Some(3)), (copy(true, None), None), (copy(false, None), Some(7))]
+        {
+            let mut tables = Tables::new();
+            for table in [copy(true, Some(7)), other, copy(true, Some(9))] {
+                merge(&mut tables, table);
+            }
+
+            assert_eq!(tables[""].equal_at_ms, expected);
+        }
+    }
 
     #[test]
     fn no_sink_hides_what_another_one_lacks() {

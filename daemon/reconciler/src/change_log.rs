@@ -80,9 +80,9 @@ pub enum ManualReason {
     /// The log may have the only good data.
     #[error("its report is from an earlier release or configuration, or the database may be another one")]
     Unconfirmed,
-    /// The audit has found a difference in this sink after a restart of the server.
-    #[error("sink {0} has differed since the server's restart, so after a restore it may have the only good rows")]
-    DiffersSinceRestart(String),
+    /// The log has differed since its server looked restored, or cannot be compared.
+    #[error("its server may be a restored one, so the target may have the only good rows")]
+    SuspectedRestore,
     /// The repair would remove rows that are kept on purpose.
     #[error("its target keeps the rows of dropped partitions as an archive, and the repair would hide them")]
     Archive,

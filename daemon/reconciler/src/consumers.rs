@@ -233,10 +233,7 @@ impl<'a> Consumers<'a> {
 
     /// Why the worker must not have a table's rows sent to its consumers (invariant 15).
     pub(crate) fn manual_reason(&self, record: &TableRecord) -> Option<ManualReason> {
-        let differing = self.pipeline.differing_since_restart(record);
-
         self.objecting_sink(record)
-            .or_else(|| differing.map(|sink| ManualReason::DiffersSinceRestart(sink.name().to_owned())))
             .or_else(|| self.pipeline.is_routed(record).then_some(ManualReason::Routed))
             .or_else(|| self.why_ineffective(record).map(ManualReason::Ineffective))
             .or_else(|| self.other_reader(record))

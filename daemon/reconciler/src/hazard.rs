@@ -28,9 +28,7 @@ pub enum Hazard {
 impl Hazard {
     /// The hazard of one table, if it has any.
     pub(crate) fn of(pipeline: &Pipeline, facts: &TableFacts) -> Option<Self> {
-        let has_diverged = pipeline.source.gap == Some(StreamGap::Diverged)
-            || facts.differing_after_restore().next().is_some()
-            || pipeline.differing_since_restart(&facts.record).is_some();
+        let has_diverged = pipeline.source.gap == Some(StreamGap::Diverged) || facts.has_doubted_copy();
 
         if has_diverged || has_unconfirmed_change(pipeline, facts) {
             Some(Self::OtherServer)

@@ -79,8 +79,12 @@ fn check_consent(facts: &TableFacts, outdated: &[OutdatedLog<'_>]) -> Result<(),
         return Err(ManualReason::InheritedRows);
     }
 
-    // An unconfirmed suspicion causes no repair, but does not prevent one either.
     let missing = || outdated.iter().flat_map(OutdatedLog::missing);
+    if missing().any(|change| change.subject == ChangeSubject::SuspectedRestore) {
+        return Err(ManualReason::SuspectedRestore);
+    }
+
+    // An unconfirmed suspicion causes no repair, but does not prevent one either.
     let has_cause = facts.logs.iter().any(|log| log.has_gap) || missing().any(|change| change.log_repair.is_some());
     let is_held = missing().any(|change| change.log_repair.is_none() && !change.is_suspicion());
     if is_held || !has_cause { Err(ManualReason::Unconfirmed) } else { Ok(()) }

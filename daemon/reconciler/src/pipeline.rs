@@ -339,17 +339,6 @@ impl Pipeline {
         self.source.has_transforms && !self.source.connector.topics.contains(&record.topic)
     }
 
-    /// The sink whose copy of a table has differed since the server's restart, and still does. A restore can leave no other
-    /// trace, so that copy may have the only good rows (invariant 15).
-    pub(crate) fn differing_since_restart(&self, record: &TableRecord) -> Option<&Sink> {
-        self.sinks.iter().find(|sink| {
-            let audit = self.audits.ledger().sinks.get(sink.name()).and_then(|own| own.tables.get(&record.table));
-
-            audit.is_some_and(|audit| audit.differs_since_restart)
-                && sink.unequal_tables.values().any(|sources| sources.contains(&record.table))
-        })
-    }
-
     /// The topics that may have the table's rows.
     pub(crate) fn topics(&self, record: &TableRecord) -> Vec<String> {
         if self.is_routed(record) {

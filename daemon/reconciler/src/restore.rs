@@ -1,13 +1,15 @@
 //! Decides for a table whose server looks restored. Its copies are compared, and one that differs waits for a user, because
 //! it may have the only good rows (invariant 15).
+//!
+//! The source records the suspicion as a change of the table: at its start, or when the audit finds a difference after a restart.
 
 use crate::{
-    assessment::{Assessment, TableFacts, is_overdue},
+    assessment::{Assessment, KeyedSink, TableFacts, is_overdue},
     log_plan::LogPlan,
     schedule::{Cause, Check, Step},
 };
 use levada_table_sync::{
-    FailedAttempt, Review,
+    FailedAttempt, Review, Revision,
     change::{Change, ChangeSubject, LogRepair},
 };
 
@@ -17,23 +19,49 @@ impl TableFacts {
         self.open().find(|change| change.subject == ChangeSubject::SuspectedRestore && change.revision > self.own.sent)
     }
 
-    /// The sinks with keys whose copies have differed since the suspicion.
-    pub(crate) fn differing_after_restore(&self) -> impl Iterator<Item = &String> {
-        let suspicion = self.suspected_restore();
-        let differing =
-            self.sinks.iter().filter(move |sink| suspicion.is_some_and(|it| has_differed(&sink.review, it)));
-        differing.map(|sink| &sink.name)
+    /// The sinks with keys whose copies have not been found equal since a suspicion.
+    fn doubted_copies(&self, suspicion: &Change) -> Vec<&KeyedSink> {
+        self.sinks.iter().filter(|sink| sink.review.settled < suspicion.revision).collect()
     }
 
-    /// Reports a mirror's table that waits for a user, and returns whether it does.
-    pub(crate) fn report_restore(&self, Assessment { report, .. }: &mut Assessment) -> bool {
-        let sinks: Vec<_> = self.differing_after_restore().cloned().collect();
-        let Some(suspicion) = self.suspected_restore().filter(|_| !sinks.is_empty()) else { return false };
+    /// Whether a sink with keys may have the only good rows.
+    pub(crate) fn has_doubted_copy(&self) -> bool {
+        self.suspected_restore().is_some_and(|suspicion| !self.doubted_copies(suspicion).is_empty())
+    }
+
+    /// Reports a mirror's table that must get no rows, and returns whether it is one.
+    pub(crate) fn report_restore(&self, Assessment { report, steps, .. }: &mut Assessment) -> bool {
+        let Some(suspicion) = self.suspected_restore() else { return false };
+        let doubted = self.doubted_copies(suspicion);
+
+        // The usual comparison clears a lone suspicion. Any other change would have its rows sent first.
+        let is_alone = self.open().all(|change| change.subject == ChangeSubject::SuspectedRestore);
+        if doubted.is_empty() || (is_alone && !doubted.iter().any(|sink| has_differed(&sink.review, suspicion))) {
+            return false;
+        }
+
+        for sink in doubted {
+            let undecided = FailedAttempt::since(sink.review.undecided.as_ref(), suspicion.revision);
+            let is_decided = has_differed(&sink.review, suspicion) || undecided.is_some_and(|last| last.is_final);
+
+            let is_compared = sink.compares && !is_decided;
+            if is_compared {
+                steps.push(Step { is_alone: !sink.is_direct, ..self.comparison(&sink.name, self.record.revision) });
+            }
+            if !is_compared || undecided.is_some_and(is_overdue) {
+                report.outdated_sinks.push(sink.name.clone());
+            }
+        }
 
         report.causes = vec![suspicion.text.clone()];
-        report.outdated_sinks = sinks;
+        report.is_automatic = report.outdated_sinks.is_empty();
         report.max_deletes = self.sinks.iter().filter_map(|sink| sink.review.max_deletes).max();
         true
+    }
+
+    fn comparison(&self, sink: &str, revision: Revision) -> Step {
+        let check = Some(Check { sink: sink.to_owned(), repairs: false, has_lost_rows: false });
+        Step { table: self.record.table.clone(), cause: Cause::Change(revision), check, is_alone: false }
     }
 
     /// The comparisons that can clear the suspicion in the table's change logs. They repair nothing, so they need no consent.
@@ -56,9 +84,7 @@ impl TableFacts {
                 .extend(overdue.map(|last| format!("sink {} could not be compared: {}", log.name, last.reason)));
 
             if log.is_writing {
-                let check = Some(Check { sink: log.name.clone(), repairs: false, has_lost_rows: false });
-                let cause = Cause::Change(suspicion.revision);
-                plan.steps.push(Step { table: self.record.table.clone(), cause, check, is_alone: false });
+                plan.steps.push(self.comparison(&log.name, suspicion.revision));
             }
         }
         (!doubted.is_empty()).then_some(plan)

@@ -43,8 +43,11 @@ pub struct TableStatus {
     pub waits_for: Option<Stage>,
     /// The result of its last verification.
     pub verdict: Option<Verdict>,
-    /// When a verification or the audit last found it equal, in milliseconds since the epoch.
+    /// When a verification or the audit last found it equal, in milliseconds since the epoch. `None` while it is out of date.
     pub equal_at_ms: Option<i64>,
+    /// Whether its copy is audited or has been verified, so that the lack of that time says something.
+    #[serde(skip)]
+    pub is_compared: bool,
     /// Whether it is too large for the audit's budget.
     pub is_out_of_reach: bool,
     /// Whether its copy shows the applied position. `None` unless a running sink applies whole transactions.
@@ -161,8 +164,16 @@ impl SinkFacts {
         for (&table, copy) in &copies {
             let causes = causes.remove(table).unwrap_or_default();
             let status = self.table(table, copy, &causes, reads.get(table).copied(), changes.get(table).copied());
-            let LastEqual { equal_at_ms, is_out_of_reach } = self.proofs.get(table).copied().unwrap_or_default();
-            tables.push(TableStatus { verdict: verdicts.get(table).copied(), equal_at_ms, is_out_of_reach, ..status });
+            let proof = self.proofs.get(table);
+            let is_outdated = status.standing.is_out_of_date();
+
+            tables.push(TableStatus {
+                verdict: verdicts.get(table).copied(),
+                equal_at_ms: proof.and_then(|proof| proof.equal_at_ms).filter(|_| !is_outdated),
+                is_compared: proof.is_some() || is_outdated,
+                is_out_of_reach: proof.is_some_and(|proof| proof.is_out_of_reach),
+                ..status
+            });
         }
         tables
     }

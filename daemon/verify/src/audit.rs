@@ -12,6 +12,8 @@ pub struct Audit {
     pub share: f64,
     /// The key at which its range begins. `None` for the start of the table.
     pub start: Option<i64>,
+    /// The most missing and different rows that it may repair.
+    pub max_writes: u64,
     /// The rows of a range.
     pub range_rows: u64,
     /// The most rows of a table that has no ranges.

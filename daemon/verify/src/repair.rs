@@ -7,7 +7,7 @@ use crate::{
     feed::{Feed, Sink},
     host::Source,
     log::Log,
-    report::{Difference, RepairReport},
+    report::{Difference, RepairReport, Request},
     round::Comparison,
     tables::{Table, Tables},
     written::WrittenKeys,
@@ -53,7 +53,7 @@ pub(crate) fn repair(run: &mut Comparison<'_>) -> Result<BTreeMap<usize, RepairR
     let mut reports = BTreeMap::new();
     for (index, table) in differing {
         let uncaptured = run.uncaptured(table);
-        reports.insert(index, plan(table, control.request.max_deletes, uncaptured.as_ref().or(obstacle.as_ref())));
+        reports.insert(index, plan(table, &control.request, uncaptured.as_ref().or(obstacle.as_ref())));
     }
 
     let log = Log { host: run.sink.host, control };
@@ -129,17 +129,20 @@ fn send_all(
 }
 
 /// The report before a repair. It has a reason if the table must not be repaired.
-fn plan(table: &Table, max_deletes: Option<u64>, obstacle: Option<&String>) -> RepairReport {
+fn plan(table: &Table, request: &Request, obstacle: Option<&String>) -> RepairReport {
     let found = table.report.differences.clone();
+    let wrong: u64 = [Difference::Missing, Difference::Different].iter().filter_map(|kind| found.get(kind)).sum();
     let mut excess_deletes = None;
 
     let reason = if table.layout.key_columns == 0 {
         Some("the table has no key".to_owned())
     } else if obstacle.is_some() {
         obstacle.cloned()
-    } else if let Err(excess) = table.report.check_deletes(max_deletes) {
+    } else if let Err(excess) = table.report.check_deletes(request.max_deletes) {
         excess_deletes = Some(excess.deletes);
         Some(format!("{excess}. Check that this is the right database, then pass --max-deletes {}", excess.deletes))
+    } else if request.audit.is_some_and(|audit| wrong > audit.max_writes) {
+        Some(format!("{wrong} rows are wrong, which is more than the audit repairs"))
     } else {
         table.report.reason.clone()
     };

@@ -110,7 +110,13 @@ fn compare<'a>(
     run.tables.has_delete_marks =
         run.sink.stages.flattens_events() || sources.iter().any(|source| source.lock().stages.flattens_events());
     control.set_phase("finding the tables".to_owned());
-    discover(&mut run)?;
+    let discovered = discover(&mut run);
+    if audit.is_some() {
+        // The probes have loaded tables from the target's store.
+        let usage = run.sink.target.usage()?;
+        control.update_audit(|audited| audited.usage.add(usage));
+    }
+    discovered?;
     select(&mut run)?;
     run.give_up_stopped_tables();
     if let Some(audit) = &audit {

@@ -20,6 +20,8 @@ pub(crate) struct Directory {
     remembered: HashMap<String, TableIdent>,
     /// Whether the last search failed because the catalog rejects its listing.
     is_unlistable: bool,
+    /// How many tables its searches have loaded.
+    loads: u64,
 }
 
 impl Directory {
@@ -41,6 +43,11 @@ impl Directory {
         self.is_unlistable
     }
 
+    /// How many tables its searches have loaded.
+    pub(crate) fn loads(&self) -> u64 {
+        self.loads
+    }
+
     pub(crate) fn find(
         &mut self,
         catalog: &dyn Catalog,
@@ -54,6 +61,7 @@ impl Directory {
         self.is_unlistable = false;
         let remembered = self.remembered.remove(&owner.topic);
         for ident in remembered.iter().chain(hint) {
+            self.loads += 1;
             if let Some(found) = load_own(ident)? {
                 return Ok(Some(found));
             }
@@ -65,12 +73,14 @@ impl Directory {
         let listed = match &mut self.listed {
             Some(listed) => listed,
             absent => {
-                let listed = list(catalog);
+                let listed = list(catalog, &mut self.loads);
                 self.is_unlistable = matches!(listed, Err(CatalogError::Rejected(_)));
                 absent.insert(listed?)
             }
         };
         let Some((ident, _)) = listed.iter().find(|(_, other)| other.is(owner)) else { return Ok(None) };
+        self.loads += 1;
+
         // A table that was listed and now cannot be read must not count as missing.
         let (ident, loaded) = (ident.clone(), catalog.load_table(ident));
         match loaded {
@@ -86,8 +96,11 @@ impl Directory {
     }
 }
 
-fn list(catalog: &dyn Catalog) -> Result<Vec<(TableIdent, Owner)>, CatalogError> {
-    let owners = parallel::try_map(catalog.list_tables()?, LOADS, |ident| {
+fn list(catalog: &dyn Catalog, loads: &mut u64) -> Result<Vec<(TableIdent, Owner)>, CatalogError> {
+    let tables = catalog.list_tables()?;
+    *loads += tables.len() as u64;
+
+    let owners = parallel::try_map(tables, LOADS, |ident| {
         Ok::<_, CatalogError>(load_mirrored(catalog, &ident)?.map(|(_, owner)| (ident, owner)))
     })?;
     Ok(owners.into_iter().flatten().collect())

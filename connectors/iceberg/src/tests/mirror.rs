@@ -562,6 +562,24 @@ fn verification_and_preview_use_the_columns_of_the_source() {
 }
 
 #[test]
+fn an_audit_pays_for_each_table_that_it_loads_to_find_one() {
+    let mut pipeline = Pipeline::new(&[]);
+    let usual = TopicPartition { topic: "shop.public.orders".into(), partition: 0 };
+    pipeline.run.open(std::slice::from_ref(&usual), std::slice::from_ref(&usual), &pipeline.group).unwrap();
+    let tables = [("shop.public.orders", "orders"), ("one", "a"), ("two", "b")];
+    pipeline.send(tables.map(|(topic, name)| Source::new(topic, name, "1 id int key").insert("1")));
+
+    let requests = |topic: &str| {
+        let mut verifier = IcebergSink::default().verifier(&pipeline.config).unwrap().unwrap();
+        assert!(verifier.presence(topic, None).unwrap().is_some(), "{topic}");
+        verifier.usage().unwrap().requests
+    };
+
+    // Only a topic that does not name its table needs the listing of all three.
+    assert_eq!([requests("shop.public.orders"), requests("one")], [11, 20]);
+}
+
+#[test]
 fn an_ordinary_sink_skips_announcements() {
     let warehouse = Warehouse::new();
     let mut run = warehouse.start(&[], &GroupOffsets::new());

@@ -14,6 +14,8 @@ use std::{cell::Cell, collections::HashSet};
 
 /// The estimated requests that load a table twice, and list the files of its snapshot.
 const METADATA_REQUESTS: u64 = 8;
+/// The estimated requests that load a table once.
+pub(super) const REQUESTS_PER_LOAD: u64 = 3;
 /// A data file's footer and its row groups are requested separately.
 const REQUESTS_PER_FILE: u64 = 2;
 

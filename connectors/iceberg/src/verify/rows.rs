@@ -1,7 +1,7 @@
 //! Verifies tables that have current rows: the rows that records would leave in them, and the rows that they have.
 
 use super::{
-    audit::{Reads, lost_or_failed},
+    audit::{REQUESTS_PER_LOAD, Reads, lost_or_failed},
     cells::{kind, push},
     snapshot::{Snapshot, load, places},
 };
@@ -276,12 +276,20 @@ impl TargetCheck for RowVerifier {
     }
 
     fn usage(&mut self) -> Result<Usage> {
-        Ok(self.reads.usage.get())
+        let mut usage = self.reads.usage.get();
+        usage.add(Usage::new(0, self.directory.loads() * REQUESTS_PER_LOAD));
+        Ok(usage)
     }
 
     fn presence(&mut self, topic: &str, _earlier: Option<FileCount>) -> Result<Option<Presence>> {
         let owner = Owner { connector: self.connector.clone(), topic: topic.to_owned(), ..Owner::default() };
-        let ident = match self.directory.find(&*self.catalog, &owner, None) {
+
+        // A topic usually ends in its table's schema and name. If this one does not, all tables of the catalog are loaded.
+        let mut names = topic.rsplit('.');
+        let hint = names.next().zip(names.next());
+        let hint = hint.map(|(table, schema)| table_name(&self.settings.routing, topic, schema, table));
+
+        let ident = match self.directory.find(&*self.catalog, &owner, hint.as_ref()) {
             Ok(Some((ident, _))) => ident,
             Ok(None) => return Ok(None),
             // Only the table itself says which topic it is of.

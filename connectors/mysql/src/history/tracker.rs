@@ -245,6 +245,14 @@ impl Tracker {
         }
     }
 
+    /// Notes that a table's server may be a restored one.
+    pub(crate) fn take_suspicion(&mut self, suspicion: &cdc::RestoreSuspicion, now_ms: i64) {
+        match &mut self.copies {
+            Some(copies) => copies.take_suspicion(suspicion, now_ms),
+            None => self.histories.take_suspicion(suspicion, now_ms),
+        }
+    }
+
     /// Notes that rows of a table without a key may have been sent twice. `table` is `database.table`.
     pub(crate) fn repeated(&mut self, table: &str, now_ms: i64) {
         let Some(copies) = &mut self.copies else { return self.streamed(table, StreamEvent::RepeatedRead, now_ms) };

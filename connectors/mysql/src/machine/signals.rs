@@ -101,6 +101,10 @@ impl Signals {
                 SignalEffect::Repair(id, repair) => capture.repairs.push(id, repair),
                 // The binlog shows when a scan is needed.
                 SignalEffect::Scan(_) => {}
+                SignalEffect::SuspectRestore(suspicion) => {
+                    let now_ms = capture.now_ms();
+                    capture.history.tracker.take_suspicion(&suspicion, now_ms);
+                }
                 SignalEffect::Inform(text) => capture.inform(text),
                 SignalEffect::Warn(text) => capture.warn(text),
                 SignalEffect::Report(reports) => capture.notices.push(Notice::Problems("signals", reports)),

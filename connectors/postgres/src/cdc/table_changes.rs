@@ -18,7 +18,8 @@ use crate::{
 };
 use levada_connector_api::{self as api, Checkpoint, Config, Diagnostic, ErrorKind, SourceTaskContext};
 use levada_table_sync::{
-    Column, ColumnRules, Continuity, Histories, LogDetails, Revision, Scan, StreamEvent, Table, TableRecord,
+    Column, ColumnRules, Continuity, Histories, LogDetails, RestoreSuspicion, Revision, Scan, StreamEvent, Table,
+    TableRecord, source::Copies,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -127,6 +128,15 @@ impl TableChanges {
     pub(crate) fn suspect_restore(&self) {
         if !self.config.preset.is_mirror() {
             self.histories().suspect_restore(now_ms());
+        }
+    }
+
+    /// See [`Histories::take_suspicion`].
+    pub(crate) fn take_suspicion(&self, suspicion: &RestoreSuspicion, copies: &mut Copies) {
+        if self.config.preset.is_mirror() {
+            copies.take_suspicion(suspicion, now_ms());
+        } else {
+            self.histories().take_suspicion(suspicion, now_ms());
         }
     }
 

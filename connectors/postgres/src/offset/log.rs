@@ -19,12 +19,15 @@ pub(crate) struct LogPosition {
     pub message_type: Option<String>,
     /// Events at the position of the last one.
     pub events: u64,
+    /// The position after the last transaction that has changed published rows.
+    pub last_change: Option<u64>,
 }
 
 impl LogPosition {
     /// Moves to `lsn`, with no transaction open.
     pub(crate) fn jump_to(&mut self, lsn: u64, micros: i64) {
         (self.lsn, self.commit, self.processed, self.events, self.micros) = (lsn, None, None, 0, micros);
+        self.last_change = None;
     }
 
     /// Moves past a row change. Several changes may share one position.
@@ -42,6 +45,10 @@ impl LogPosition {
 
     /// Moves past a commit that ends at `end`.
     pub(crate) fn pass_commit(&mut self, end: u64) {
+        if self.events > 0 {
+            self.last_change = Some(end);
+        }
+
         self.pass_idle(end, self.micros);
         self.set_kind("COMMIT");
     }

@@ -2,7 +2,8 @@
 //! of Levada's.
 //!
 //! Levada's keys record which server and publication the position belongs to (`levada_system`, `levada_timeline`,
-//! `levada_standby_started`, `levada_publication`), which tables were published (`levada_published`), the progress of snapshots
+//! `levada_started`, `levada_standby_started`, `levada_publication`), which commit its WAL must have (`levada_last_change`),
+//! which tables were published (`levada_published`), the progress of snapshots
 //! (`levada_snapshot`, `levada_incremental`, `levada_resync`, `levada_loaded`, `levada_denied`), and which upcoming changes the initial
 //! snapshot already contains (`levada_covered`). A mirror adds `levada_mirror`. Debezium ignores unknown keys.
 //!

@@ -104,7 +104,9 @@ pub(crate) struct Position {
     pub database: Option<u32>,
     /// The server's timeline.
     pub timeline: Option<i64>,
-    /// When the server was started, in microseconds since 1970, if it was a standby when the stream began.
+    /// When the server was started, in microseconds since 1970, if it was a primary when the stream began.
+    pub started_micros: Option<i64>,
+    /// The same if it was a standby.
     pub standby_started_micros: Option<i64>,
     /// The publication's OID.
     pub publication: Option<u32>,
@@ -152,6 +154,9 @@ impl Position {
         if self.log.events > 0 {
             set("lsn_events_processed", json!(self.log.events));
         }
+        if let Some(end) = self.log.last_change {
+            set("levada_last_change", number(end));
+        }
         if let Some(count) = &self.transaction {
             set("transaction_id", json!(count.xid.to_string()));
             for (table, events) in &count.collections {
@@ -166,6 +171,9 @@ impl Position {
         }
         if let Some(timeline) = self.timeline {
             set("levada_timeline", json!(timeline));
+        }
+        if let Some(started) = self.started_micros {
+            set("levada_started", json!(started));
         }
         if let Some(started) = self.standby_started_micros {
             set("levada_standby_started", json!(started));
@@ -237,6 +245,7 @@ impl Position {
                 micros: number("ts_usec")?.unwrap_or(0),
                 message_type: text("messageType"),
                 events: number("lsn_events_processed")?.unwrap_or(0).max(0) as u64,
+                last_change: place("levada_last_change")?,
             },
             snapshot: started.then(|| flag("last_snapshot_record") || flag("snapshot_completed")),
             progress: offset.get("levada_snapshot").and_then(Progress::from_json),
@@ -254,6 +263,7 @@ impl Position {
             system: text("levada_system"),
             database: number("levada_database")?.and_then(|oid| u32::try_from(oid).ok()),
             timeline: number("levada_timeline")?,
+            started_micros: number("levada_started")?,
             standby_started_micros: number("levada_standby_started")?,
             publication: number("levada_publication")?.and_then(|oid| u32::try_from(oid).ok()),
             transaction: transaction(offset),
@@ -364,6 +374,7 @@ mod tests {
                 micros: 5,
                 message_type: Some("INSERT".to_owned()),
                 events: 2,
+                last_change: Some(10),
             },
             snapshot: Some(false),
             progress: Some(Progress {
@@ -416,6 +427,7 @@ mod tests {
             system: Some("1".to_owned()),
             database: Some(5),
             timeline: Some(1),
+            started_micros: Some(8),
             standby_started_micros: Some(9),
             publication: Some(u32::MAX),
             transaction: Some(TransactionCount { xid: 7, total: 3, collections: vec![("a.b".to_owned(), 3)] }),

@@ -11,9 +11,15 @@ use std::sync::Arc;
 
 /// The limits of an order's run.
 pub(super) fn limits(AuditOrder { budget, task }: &AuditOrder) -> Audit {
+    let (start, max_writes) = match task {
+        AuditTask::Rows { start, max_writes, .. } => (*start, *max_writes),
+        AuditTask::Files(_) => (None, 0),
+    };
+
     Audit {
         share: budget.share(),
-        start: if let AuditTask::Rows { start, .. } = task { *start } else { None },
+        start,
+        max_writes,
         range_rows: budget.range_rows(),
         max_rows: budget.max_rows(),
         max_usage: budget.max_usage(),

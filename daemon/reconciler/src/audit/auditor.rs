@@ -2,7 +2,7 @@
 
 use super::{
     policy::DifferingCopy,
-    results::{charge, conclude},
+    results::{charge, conclude, raise_restore},
     schedule,
     search::Search,
     work::{Suspicion, Work, request},
@@ -10,7 +10,7 @@ use super::{
 use crate::{
     audit_state::{
         ledger::Audits,
-        order::{Differences, Finding},
+        order::{Differences, Finding, RowsFinding},
     },
     command::{Command, Response, Ticket},
     consumers::Consumers,
@@ -52,6 +52,8 @@ struct Watch {
     /// The run of each sink's tasks, and when that was first seen.
     sink_runs: BTreeMap<String, (u64, i64)>,
     suspicion: Option<Suspicion>,
+    /// A difference after a restart of the server, until the source has recorded it.
+    restore: Option<Suspicion>,
 }
 
 /// The audits of one worker.
@@ -82,7 +84,8 @@ impl Auditor {
             audits = schedule::current_audits(turn.consumers);
             watch.observe_sinks(pipeline);
 
-            let work = if may_run { watch.next_work(turn, &audits) } else { None };
+            let work = if may_run && watch.restore.is_none() { watch.next_work(turn, &audits) } else { None };
+            watch.restore.take_if(|suspicion| raise_restore(turn, &mut audits, suspicion));
             needs_listing = self.start(turn, &mut watch, work, circumstances.has_new_listing);
         }
 
@@ -207,7 +210,11 @@ impl Watch {
 
             let own = searches.iter().find(|search| search.sink.name() == suspicion.range.sink);
             if let Some(work) = own.and_then(|search| search.confirmation(suspicion)) {
-                return Some(work);
+                if !may_be_restore(turn.consumers, audits, suspicion) {
+                    return Some(work);
+                }
+                self.restore = self.suspicion.take();
+                return None;
             }
             self.suspicion = None;
         }
@@ -226,6 +233,12 @@ fn is_streaming(pipeline: &Pipeline, now: Duration) -> bool {
         && !source.is_reconfiguring
         && source.gap.is_none()
         && !lags
+}
+
+/// A restore may leave no other trace than rows that differ after a restart.
+fn may_be_restore(consumers: &Consumers<'_>, audits: &Audits, Suspicion { range, found, .. }: &Suspicion) -> bool {
+    matches!(found, RowsFinding::Different(_))
+        && DifferingCopy::of(consumers, audits, range).is_some_and(|copy| copy.has_server_restarted())
 }
 
 fn may_continue(consumers: &Consumers<'_>, audits: &Audits, work: &Work) -> bool {

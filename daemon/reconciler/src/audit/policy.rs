@@ -15,6 +15,11 @@ use levada_table_sync::{TableRecord, change::Certainty, target::DeleteLimit};
 /// A repair writes at most 1 % of the rows, or this many. More suggest another cause, such as a changed transform.
 const MIN_WRITES: u64 = 100;
 
+/// The most wrong rows that are repaired in a range with these differences.
+pub(super) fn max_writes(found: Differences) -> u64 {
+    (found.rows / 100).max(MIN_WRITES)
+}
+
 /// A copy that differs from its table.
 pub(super) struct DifferingCopy<'a, 'p> {
     pub consumers: &'a Consumers<'p>,
@@ -83,9 +88,7 @@ impl<'a, 'p> DifferingCopy<'a, 'p> {
         }
 
         let limit = DeleteLimit::new(self.max_deletes(), false);
-        found.wrong <= (found.rows / 100).max(MIN_WRITES)
-            && limit.check(found.rows, found.extra).is_ok()
-            && self.has_consent()
+        found.wrong <= max_writes(found) && limit.check(found.rows, found.extra).is_ok() && self.has_consent()
     }
 
     /// Whether that was after it was last found equal. The server may then be a restored one.

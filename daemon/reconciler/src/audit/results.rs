@@ -15,6 +15,7 @@ use crate::{
     turn::Turn,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, verify::Presence};
+use levada_table_sync::RestoreSuspicion;
 
 /// Takes what a run has cost the sink's store.
 pub(super) fn charge(pipeline: &Pipeline, audits: &mut Audits, sink: &str, result: Option<&AuditResult>) {
@@ -84,17 +85,35 @@ pub(super) fn conclude(
                 announce_repair(turn, &range, rows);
             }
 
-            let differs = matches!(found, RowsFinding::Different(_));
-            let has_restarted =
-                DifferingCopy::of(turn.consumers, audits, &range).is_some_and(|copy| copy.has_server_restarted());
-
             if let Some(table) = table_mut(audits, &range.sink, &range.table) {
-                table.has_failed_repair |= repairs && differs;
-                table.differs_since_restart |= has_restarted && differs;
+                table.has_failed_repair |= repairs && matches!(found, RowsFinding::Different(_));
                 table.compared(range.pass, found, end, started_ms);
             }
         }
     }
+}
+
+/// Has the source record a difference as a suspected restore, which `restore` then decides on. Returns whether that is done.
+pub(super) fn raise_restore(
+    turn: &mut Turn<'_>,
+    audits: &mut Audits,
+    Suspicion { range, found, .. }: &Suspicion,
+) -> bool {
+    let pipeline = turn.pipeline;
+    let signal = RestoreSuspicion { table: range.table.clone(), revision: range.pass.revision };
+    let Some(record) = pipeline.captured().find(|record| record.table == range.table) else { return true };
+
+    if !signal.is_among(&record.changes) {
+        let id = format!("levada-audit-{}", range.pass.started_ms);
+        turn.commands.extend([Command::Signal { id, text: signal.signal_text() }, Command::DemandCommit]);
+        return false;
+    }
+
+    // The whole table is compared now, so the pass is over.
+    if let Some(table) = table_mut(audits, &range.sink, &range.table) {
+        table.compared(range.pass, *found, None, pipeline.wall_ms);
+    }
+    true
 }
 
 fn announce_repair(turn: &mut Turn<'_>, Range { sink, table, .. }: &Range, rows: u64) {

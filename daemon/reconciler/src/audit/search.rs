@@ -1,7 +1,7 @@
 //! Finds the next run of one sink's audit.
 
 use super::{
-    policy::DifferingCopy,
+    policy::{DifferingCopy, max_writes},
     schedule::{self, Due},
     work::{Range, Suspicion, Work},
 };
@@ -100,6 +100,7 @@ impl Search<'_, '_> {
 
         let copy = DifferingCopy::of(self.consumers, self.audits, range)?;
         let repairs = matches!(found, RowsFinding::Different(found) if copy.may_be_repaired(*found));
-        Some(Work::Confirmation { range: range.clone(), repairs, max_deletes: copy.max_deletes() })
+        let max_writes = if let RowsFinding::Different(found) = found { max_writes(*found) } else { 0 };
+        Some(Work::Confirmation { range: range.clone(), repairs, max_writes, max_deletes: copy.max_deletes() })
     }
 }

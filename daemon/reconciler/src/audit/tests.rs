@@ -7,8 +7,8 @@ use levada_connector_api::{
     verify::{Presence, Usage},
 };
 use levada_table_sync::{
-    Outcome, Review, TableRecord, Verdict,
-    change::{Certainty, Change, ChangeSubject},
+    Outcome, RestoreSuspicion, Review, TableRecord, Verdict,
+    change::{Certainty, Change, ChangeSubject, LogRepair},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -135,9 +135,43 @@ impl World {
             }
             Command::StoreRepairs(repairs) => self.pipeline.repairs = Some(repairs),
             Command::Compare(_) | Command::ListReaders => self.background.push(command),
-            Command::Publish(_) => {}
+            Command::Publish(_) | Command::DemandCommit => {}
+            Command::Signal { ref text, .. } => {
+                let signal: serde_json::Value = serde_json::from_str(text).unwrap();
+                match RestoreSuspicion::of(&signal["data"]) {
+                    Some(suspicion) => self.suspect_restore(&suspicion.table),
+                    None => self.executed.push(command),
+                }
+            }
             other => self.executed.push(other),
         }
+    }
+
+    /// Adds a change to a table's history, as its source does.
+    fn add_change(&mut self, table: &str, change: Change) {
+        let record = self.pipeline.records_mut().iter_mut().find(|record| record.table == table).unwrap();
+        record.revision += 1;
+        record.changes.push(Change { revision: record.revision, ..change });
+    }
+
+    fn suspect_restore(&mut self, table: &str) {
+        let certainty = if self.pipeline.is_mirror() { Certainty::Possible } else { Certainty::Likely };
+        self.add_change(table, Change::new(certainty, ChangeSubject::SuspectedRestore, "restored"));
+        self.reported.insert(table.to_owned());
+    }
+
+    fn migrate(&mut self, table: &str) {
+        let change = Change::new(Certainty::Likely, ChangeSubject::Rewritten, "it was rewritten");
+        self.add_change(table, Change { log_repair: Some(LogRepair::Compare), ..change });
+    }
+
+    /// Asserts that only a user can have the table's rows sent.
+    fn expect_wait(&self, index: usize) {
+        let facts = crate::consumers::Consumers::of(&self.pipeline).facts(&self.pipeline.records[index]);
+
+        assert_eq!(facts.assess().report.outdated_sinks, [SINK], "{}", self.label);
+        assert_eq!(Hazard::of(&self.pipeline, &facts), Some(Hazard::OtherServer));
+        assert!(!self.executed.iter().any(|command| matches!(command, Command::Signal { .. })), "{}", self.label);
     }
 
     fn respond(&mut self, command: Command) -> Response {
@@ -152,7 +186,8 @@ impl World {
         let Some(order) = &request.audit else {
             assert!(!request.repairs, "{}: a suspected restore is repaired", self.label);
             let outcome = |table: &String| {
-                let verdict = if self.precious.contains(table) { Verdict::Different } else { Verdict::Equal };
+                let differs = self.precious.contains(table) || self.damage.keys().any(|(own, _)| own == table);
+                let verdict = if differs { Verdict::Different } else { Verdict::Equal };
                 (table.clone(), Outcome { verdict, ..Outcome::default() })
             };
             let outcomes = request.tables.iter().map(outcome).collect();
@@ -167,15 +202,15 @@ impl World {
                 };
                 (Finding::Files(tables.keys().map(presence).collect()), Usage::default())
             }
-            AuditTask::Rows { start, is_confirmation } => {
-                (self.compare(&request, start.unwrap_or(0), *is_confirmation), self.usage)
+            AuditTask::Rows { start, is_confirmation, max_writes } => {
+                (self.compare(&request, start.unwrap_or(0), *is_confirmation, *max_writes), self.usage)
             }
         };
         let audit = Some(AuditResult { rest_ms: 1000, usage, finding });
         Response::Compared(request.ticket, Compared { audit, ..Compared::default() })
     }
 
-    fn compare(&mut self, request: &CompareRequest, range: i64, is_confirmation: bool) -> Finding {
+    fn compare(&mut self, request: &CompareRequest, range: i64, is_confirmation: bool, max_writes: u64) -> Finding {
         let table = request.tables[0].clone();
         let end = (table == LARGE && range + 1 < RANGES).then_some(range + 1);
         if !is_confirmation {
@@ -195,8 +230,8 @@ impl World {
         assert!(!self.precious.contains(&table), "{label}: {table} gets the rows of a restored server");
         assert!(!self.has_foreign_reader, "{label}: an application gets the rows");
 
-        // The run keeps to the limit on deletes by itself.
-        if found.extra > request.max_deletes.unwrap_or(ROWS / 100) {
+        // The run keeps to its limits by itself.
+        if found.wrong > max_writes || found.extra > request.max_deletes.unwrap_or(ROWS / 100) {
             self.reported.insert(table);
             return Finding::Rows { found: RowsFinding::Different(found), end };
         }
@@ -276,6 +311,21 @@ fn only_a_small_difference_with_consent_is_repaired() {
         assert_eq!(world.damage.is_empty(), is_repaired, "{is_mirror} {wrong} {extra} {has_foreign_reader}");
         assert_eq!(world.reported.is_empty(), is_repaired);
     }
+}
+
+#[test]
+fn a_difference_that_has_outgrown_the_limit_since_the_first_run_is_not_repaired() {
+    let mut world = World::new(0, true, 2);
+    world.damage("t1", 0, 100, 0);
+    while !world.runs.iter().any(|run| run.1 == "t1") {
+        world.run_for(TICK);
+    }
+
+    world.damage("t1", 0, 101, 0);
+    world.run_for(HOUR);
+
+    assert_eq!(world.repairs, 0);
+    assert!(world.reported.contains("t1"));
 }
 
 #[test]
@@ -367,44 +417,40 @@ fn a_lost_file_is_found_after_a_start_and_only_a_current_table_is_written_again(
 
 #[test]
 fn after_a_suspected_restore_an_equal_copy_is_cleared_and_a_different_one_waits() {
-    for (is_mirror, certainty) in [(false, Certainty::Likely), (true, Certainty::Possible)] {
+    for (is_mirror, has_migration) in [(false, false), (true, false), (false, true), (true, true)] {
         let mut world = World::new(0, is_mirror, 2);
-        for record in world.pipeline.records_mut() {
-            record.revision = 5;
-            record.changes =
-                vec![Change { revision: 5, ..Change::new(certainty, ChangeSubject::SuspectedRestore, "restored") }];
-        }
+        world.suspect_restore("t0");
+        world.suspect_restore("t1");
         world.precious.insert("t1".to_owned());
+        if has_migration {
+            world.migrate("t1");
+        }
 
         world.run_for(3 * HOUR);
 
-        let consumers = crate::consumers::Consumers::of(&world.pipeline);
-        let [equal, different] = [0, 1].map(|index| consumers.facts(&world.pipeline.records[index]));
+        let equal = crate::consumers::Consumers::of(&world.pipeline).facts(&world.pipeline.records[0]);
         assert!(equal.assess().report.is_empty());
-        assert_eq!(different.assess().report.outdated_sinks, [SINK]);
-        assert_eq!(Hazard::of(&world.pipeline, &different), Some(Hazard::OtherServer));
-        assert!(!world.executed.iter().any(|command| matches!(command, Command::Signal { .. })));
+        world.expect_wait(1);
     }
 }
 
 #[test]
-fn a_copy_that_differs_since_a_restart_stops_other_repairs_until_it_is_equal() {
-    let mut world = World::new(0, false, 2);
-    world.run_for(3 * HOUR);
-    world.restart_server();
-    world.damage("t1", 0, 2, 1);
-    world.precious.insert("t1".to_owned());
-    world.run_for(3 * HOUR);
+fn a_difference_after_a_restart_is_a_suspected_restore_and_stops_the_repair_of_a_migration() {
+    for is_mirror in [false, true] {
+        let mut world = World::new(0, is_mirror, 2);
+        world.run_for(3 * HOUR);
 
-    let waits = |pipeline: &Pipeline| {
-        let consumers = crate::consumers::Consumers::of(pipeline);
-        let record = &pipeline.records[1];
-        (Hazard::of(pipeline, &consumers.facts(record)), consumers.manual_reason(record).is_some())
-    };
+        world.restart_server();
+        world.damage("t1", 0, 2, 1);
+        world.precious.insert("t1".to_owned());
+        world.run_for(3 * HOUR);
+        world.expect_wait(1);
 
-    world.pipeline.sinks[0].unequal_tables.insert("copy".to_owned(), vec!["t1".to_owned()]);
-    assert_eq!(waits(&world.pipeline), (Some(Hazard::OtherServer), true));
+        world.migrate("t1");
+        world.run_for(3 * HOUR);
+        world.expect_wait(1);
 
-    world.pipeline.sinks[0].unequal_tables.clear();
-    assert_eq!(waits(&world.pipeline), (None, false));
+        let changes: Vec<_> = world.pipeline.records.iter().map(|record| record.changes.len()).collect();
+        assert_eq!(changes, [0, 2]);
+    }
 }

@@ -24,7 +24,7 @@ pub(super) struct Range {
 pub(super) enum Work {
     Files { sink: String, tables: BTreeMap<String, ListedTable> },
     Rows(Range),
-    Confirmation { range: Range, repairs: bool, max_deletes: Option<u64> },
+    Confirmation { range: Range, repairs: bool, max_writes: u64, max_deletes: Option<u64> },
 }
 
 impl Work {
@@ -44,13 +44,13 @@ pub(super) struct Suspicion {
 }
 
 pub(super) fn request(pipeline: &Pipeline, ticket: Ticket, work: &Work, budget: Budget) -> CompareRequest {
-    let rows = |range: &Range, is_confirmation| {
-        (vec![range.table.clone()], AuditTask::Rows { start: range.pass.cursor, is_confirmation })
+    let rows = |range: &Range, is_confirmation, max_writes| {
+        (vec![range.table.clone()], AuditTask::Rows { start: range.pass.cursor, is_confirmation, max_writes })
     };
     let (tables, task) = match work {
         Work::Files { tables, .. } => (Vec::new(), AuditTask::Files(tables.clone())),
-        Work::Rows(range) => rows(range, false),
-        Work::Confirmation { range, .. } => rows(range, true),
+        Work::Rows(range) => rows(range, false, 0),
+        Work::Confirmation { range, max_writes, .. } => rows(range, true, *max_writes),
     };
     let (repairs, max_deletes) = match work {
         Work::Confirmation { repairs, max_deletes, .. } => (*repairs, *max_deletes),

@@ -33,9 +33,11 @@ impl Budget {
         (SHARE * self.scale).min(1.0)
     }
 
-    /// The rows of a range. A smaller budget has smaller ones, so that a run takes no longer.
+    /// The rows of a range. A smaller budget has smaller ones, so that a run takes no longer. So does a day that shrinks
+    /// when the pace can grow no further, so that a run takes no larger part of it.
     pub fn range_rows(self) -> u64 {
-        self.scaled(RANGE_ROWS).min(RANGE_ROWS)
+        let work_of_day = self.share() / (SHARE * self.scale);
+        (RANGE_ROWS as f64 * self.scale.min(work_of_day)).round() as u64
     }
 
     /// The most rows of a table that has no ranges.

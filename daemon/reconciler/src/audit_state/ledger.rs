@@ -86,9 +86,6 @@ pub struct TableAudit {
     /// Whether a repair has left differences. No other one follows until the copy is found equal.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_failed_repair: bool,
-    /// Whether it has differed after a restart of the server, and has not been found equal since.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) differs_since_restart: bool,
 }
 
 /// How a run has ended, which decides when the next one is due.
@@ -182,7 +179,6 @@ impl TableAudit {
             self.equal = Some((pass.started_ms, pass.revision));
             self.has_moved_files = false;
             self.has_failed_repair = false;
-            self.differs_since_restart = false;
         }
     }
 }

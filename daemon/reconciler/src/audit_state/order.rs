@@ -26,6 +26,8 @@ pub enum AuditTask {
         start: Option<i64>,
         /// Whether an earlier run has found a difference there. Only then is the remaining one reported.
         is_confirmation: bool,
+        /// The most missing and different rows that it may repair. There may be more by now than the earlier run has found.
+        max_writes: u64,
     },
 }
 

@@ -62,7 +62,7 @@ pub(crate) use snapshot::full_read::FullRead;
 pub(crate) use snapshot::{Snapshot, SnapshotCommand, SnapshotOpening, SnapshotSlot};
 pub(crate) use start::decision::lost_position;
 pub(crate) use start::gap::{ServerFacts, end_of_timeline};
-pub(crate) use start::restore::{Continuation, Startup};
+pub(crate) use start::restore::{Continuation, Replay, Startup};
 pub(crate) use start::{Inspection, PublicationFacts, Start, StartCommand};
 pub(crate) use state::capture::Capture;
 pub(crate) use state::commits::{DatabaseSnapshot, LONG_WAIT, PendingCommits};

@@ -195,7 +195,7 @@ impl Start {
         let resumes = matches!(self.course, StartPlan::Resume) || self.resumed_after.is_some();
         let Some(stored) = self.stored().filter(|_| resumes) else { return false };
         let server = &self.inspection.server;
-        server.switched.is_some() || server.started_micros > stored.log.micros
+        server.switched.is_some() || server.has_started_since(stored)
     }
 
     /// Whether the plan resumes on a server that looks restored. Only a preset has its tables compared.
@@ -389,7 +389,9 @@ impl Start {
         let stored = self.restart.position.take().unwrap_or_default();
         let mut ledger = Ledger::restore(stored, self.origin(), publication.number);
         ledger.database = self.inspection.server.database;
-        ledger.standby_started_micros = self.inspection.is_standby.then_some(self.inspection.server.started_micros);
+        let started = self.inspection.server.started_micros;
+        ledger.started_micros = (started > 0 && !self.inspection.is_standby).then_some(started);
+        ledger.standby_started_micros = self.inspection.is_standby.then_some(started);
         if self.resumed_after.is_some() {
             // Both rely on the stream having every change since they began.
             ledger.covered = None;

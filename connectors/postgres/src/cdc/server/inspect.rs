@@ -1,21 +1,19 @@
 //! Inspects the server at a start: its identity, its tables, its publication and its slot.
 
-use super::{children::report_children, database::Database, enrollment::Enrollment, published::Published};
+use super::{children::report_children, database::Database, enrollment::Enrollment, published::Published, restart};
 use crate::{
     catalog::{self, Publication, SlotState, TableId, Unwritable},
     cdc::{
-        machine::{Continuation, Inspection, PublicationFacts, ServerFacts, Startup, end_of_timeline},
+        machine::{Continuation, Inspection, PublicationFacts, ServerFacts, end_of_timeline},
         settings::Settings,
     },
     config::{PublicationMode, SourceConfig},
     error::{Error, Result},
     filter::Filters,
-    lsn::Lsn,
     net::{Replication, Sql},
     offset::Position,
     preparation::{Access, Alteration},
 };
-use levada_connector_api::ErrorKind;
 use std::collections::BTreeSet;
 
 /// Inspects the server and compares it with the stored `position`.
@@ -63,41 +61,13 @@ pub(crate) async fn inspect_server(
         && !is_standby
         && let Some(position) = position.filter(|position| server.has_restarted_since(position))
     {
-        let startup = read_startup(sql, state.as_ref()).await?;
-        let continuation = startup.continuation(Lsn(position.resume().from));
+        let continuation = Box::pin(restart::continuation(database, &server, state.as_ref(), position)).await?;
 
         server.was_behind = continuation == Continuation::Restored;
         server.may_be_restored = continuation == Continuation::Doubtful;
     }
 
     Ok(Inspection { server, slot: state, captured, version: *version, is_standby })
-}
-
-async fn read_startup(sql: &Sql, slot: Option<&SlotState>) -> Result<Startup> {
-    // A checkpoint shows where the WAL has ended only if the server is known not to have recovered.
-    let Some([end_of_recovery, _]) = optional_values(sql, "SELECT pg_last_wal_replay_lsn(), NULL").await? else {
-        return Ok(Startup::default());
-    };
-
-    // A running server logs its transactions between the start of a checkpoint and its record.
-    let query = "SELECT checkpoint_lsn, redo_lsn = checkpoint_lsn FROM pg_control_checkpoint()";
-    let [checkpoint, is_from_shutdown] = optional_values(sql, query).await?.unwrap_or_default();
-
-    Ok(Startup {
-        end_of_recovery: end_of_recovery.and_then(|lsn| lsn.parse().ok()),
-        checkpoint: checkpoint.and_then(|lsn| lsn.parse().ok()),
-        is_shutdown_checkpoint: is_from_shutdown.as_deref() == Some("t"),
-        confirmed: slot.and_then(|slot| slot.confirmed),
-    })
-}
-
-/// The two values of a query about the server's start. `None` if the server rejects it, as some managed ones do.
-async fn optional_values(sql: &Sql, query: &str) -> Result<Option<[Option<String>; 2]>> {
-    match sql.row("the server's start can't be read", query).await {
-        Ok(row) => Ok(Some([0, 1].map(|index| row.as_ref()?.get(index).map(str::to_owned)))),
-        Err(error @ Error::Server { .. }) if error.kind() != ErrorKind::Retriable => Ok(None),
-        Err(error) => Err(error),
-    }
 }
 
 /// Creates or alters the publication so that it has `tables`, and returns its settings. A source that resumes reads only

@@ -12,6 +12,7 @@ mod opening;
 mod part;
 mod published;
 mod reselect;
+mod restart;
 mod snapshot;
 mod stored_columns;
 mod target;

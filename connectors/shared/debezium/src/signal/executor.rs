@@ -12,7 +12,7 @@ use crate::{
 use levada_connector_api::{Diagnostic, TaskSignal};
 use levada_table_sync::Resumption;
 use levada_table_sync::{
-    LogRepair,
+    LogRepair, RestoreSuspicion,
     format::DeleteLimit,
     source::{Copies, Resync as CopyResync},
 };
@@ -54,6 +54,8 @@ pub enum SignalEffect {
     Repair(String, Repair),
     /// Scan a mirror's catalog, unless a scan has begun after this log position.
     Scan(u64),
+    /// Add a suspected restore to a table's history.
+    SuspectRestore(RestoreSuspicion),
     /// Write to the log.
     Inform(String),
     /// Add to the task's warnings.
@@ -168,6 +170,7 @@ impl SignalExecutor {
             Signal::Resume => SignalEffect::SetPaused(false),
             Signal::Repair(repair) => SignalEffect::Repair(id, repair),
             Signal::Scan(position) => SignalEffect::Scan(position),
+            Signal::SuspectRestore(suspicion) => SignalEffect::SuspectRestore(suspicion),
             Signal::Log(text) => SignalEffect::Inform(format!("signal: {text}")),
         })
     }

@@ -1,6 +1,6 @@
 //! Parses signals, such as the rows of the signal table.
 
-use levada_table_sync::{LogRepair, target::Confirmation};
+use levada_table_sync::{LogRepair, RestoreSuspicion, target::Confirmation};
 use serde_json::{Value, json};
 
 /// The maximum number of tables that may wait to be read.
@@ -168,6 +168,8 @@ pub enum Signal {
     Repair(Repair),
     /// Scan a mirror's catalog now, unless a scan has begun after this log position.
     Scan(u64),
+    /// Record that a table's server may be a restored one.
+    SuspectRestore(RestoreSuspicion),
 }
 
 impl Signal {
@@ -201,6 +203,9 @@ impl Signal {
                 );
             }
             "levada-scan" => Self::Scan(data.get("position").and_then(Value::as_u64).unwrap_or(0)),
+            RestoreSuspicion::SIGNAL_TYPE => {
+                Self::SuspectRestore(RestoreSuspicion::of(&data).ok_or("it needs a table and a revision")?)
+            }
             "stop-snapshot" => Self::Stop(names(&data)),
             "repair" => Self::Repair(Repair::parse(&data).ok_or("it needs a data-collection and a list of keys")?),
             "pause-snapshot" => Self::Pause,

@@ -1,7 +1,10 @@
 //! What a restore of the server or of the cluster means for each table.
 
 use super::Histories;
-use crate::change::{Certainty::Likely, Change, ChangeSubject};
+use crate::{
+    change::{Certainty::Likely, Change, ChangeSubject},
+    restore_suspicion::RestoreSuspicion,
+};
 
 impl Histories {
     /// Notes that the server looks restored, so that no table is complete until it is compared.
@@ -9,6 +12,15 @@ impl Histories {
         for (name, history) in self.tables.iter_mut().filter(|(_, history)| !history.is_gone) {
             history.add(Change::suspected_restore(Likely), now_ms);
             self.unstored.insert(name.clone());
+        }
+    }
+
+    /// The same for one table that the audit has found to differ.
+    pub fn take_suspicion(&mut self, suspicion: &RestoreSuspicion, now_ms: i64) {
+        let history = self.tables.get_mut(&suspicion.table);
+        if let Some(history) = history.filter(|history| !suspicion.is_among(&history.changes)) {
+            history.add(Change::suspected_restore(Likely), now_ms);
+            self.unstored.insert(suspicion.table.clone());
         }
     }
 

@@ -14,6 +14,7 @@ use crate::{
     format::{Announced, Layout},
     identity::ColumnId,
     partitions::NewFiles,
+    restore_suspicion::RestoreSuspicion,
     target::{Confirmation, StreamedDeletes},
     type_rules::TypeRules,
 };
@@ -227,6 +228,15 @@ impl Copies {
         for (name, mut copy) in self.by_name.clone().into_iter().filter(|(_, copy)| copy.is_fed()) {
             copy.history.add(Change::suspected_restore(Certainty::Possible), now_ms);
             self.put(name, copy);
+        }
+    }
+
+    /// The same for one table that the audit has found to differ.
+    pub fn take_suspicion(&mut self, suspicion: &RestoreSuspicion, now_ms: i64) {
+        let copy = self.by_name.get(&suspicion.table).filter(|copy| !suspicion.is_among(&copy.history.changes));
+        if let Some(mut copy) = copy.cloned() {
+            copy.history.add(Change::suspected_restore(Certainty::Possible), now_ms);
+            self.put(suspicion.table.clone(), copy);
         }
     }
 

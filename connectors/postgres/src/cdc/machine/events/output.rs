@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, Header, SourceOffset, packed::PolledRecord};
 use levada_connector_debezium::progress::Copying;
-use levada_table_sync::{StreamEvent, consistency::Boundary};
+use levada_table_sync::{RestoreSuspicion, StreamEvent, consistency::Boundary};
 
 /// The size of a full batch. It is small, so that the records are still in the CPU caches when the task's thread takes
 /// them.
@@ -59,6 +59,8 @@ pub(crate) enum Notice {
     Problems(&'static str, Vec<Diagnostic>),
     /// It goes to the table's history.
     Table(TableId, StreamEvent),
+    /// It goes to the table's history too, which a mirror keeps in its copy.
+    SuspectedRestore(RestoreSuspicion),
     /// Replaces the held tables of a mirror, each with the cause.
     Held(Vec<(String, String)>),
     /// Replaces the progress of a mirror's reads.

@@ -38,7 +38,16 @@ impl ServerFacts {
 
     /// Whether it has continued the timeline of a position, and was started after that position was read.
     pub(crate) fn has_restarted_since(&self, position: &Position) -> bool {
-        position.timeline == Some(self.timeline) && self.started_micros > position.log.micros
+        position.timeline == Some(self.timeline) && self.has_started_since(position)
+    }
+
+    /// The position's own time is only a fallback, because it may be from the worker's clock, or from the origin of a
+    /// replicated commit.
+    pub(crate) fn has_started_since(&self, position: &Position) -> bool {
+        match position.started_micros {
+            Some(started) => started != self.started_micros,
+            None => self.started_micros > position.log.micros,
+        }
     }
 }
 

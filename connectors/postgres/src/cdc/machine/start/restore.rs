@@ -32,8 +32,7 @@ pub(crate) enum Continuation {
 }
 
 impl Startup {
-    /// The stored position may only seem older than the start, because its time is from the worker's clock, or from the
-    /// origin of a replicated commit. A slot beyond the start shows that, since it has streamed in the present run.
+    /// A position that does not name its server's start may only seem older than that. A slot beyond the start shows that, since it has streamed in the present run.
     pub(crate) fn continuation(&self, stored: Lsn) -> Continuation {
         if let Some(end) = self.end_of_recovery {
             return match self.confirmed {
@@ -62,9 +61,60 @@ impl Startup {
     }
 }
 
+/// The commits that a slot still has from the last streamed change up to the stored position.
+///
+/// A slot is behind after a restore, and after many an ordinary restart. Only in the latter case does it repeat what was
+/// streamed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Replay {
+    /// The end of the first one.
+    pub first: Option<Lsn>,
+    /// The time of the latest one, in microseconds since 1970.
+    pub latest_micros: Option<i64>,
+}
+
+impl Replay {
+    /// `expected` is the end of the last streamed change, unless the slot has confirmed that.
+    pub(crate) fn continuation(&self, expected: Option<Lsn>, started_micros: i64) -> Continuation {
+        let has_lost_commit = expected.is_some_and(|end| self.first != Some(end));
+        let has_new_commit = self.latest_micros.is_some_and(|micros| micros > started_micros);
+
+        if has_lost_commit || has_new_commit { Continuation::Doubtful } else { Continuation::Ordinary }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Continuation::*, *};
+    use crate::{cdc::machine::ServerFacts, offset::Position};
+
+    #[test]
+    fn a_position_from_the_present_run_shows_no_restart_whatever_its_time() {
+        let server = ServerFacts { started_micros: 100, ..ServerFacts::default() };
+
+        for (started_micros, micros, expected) in [(Some(100), 5, false), (Some(7), 500, true), (None, 5, true)] {
+            let mut position = Position { started_micros, ..Position::default() };
+            position.log.micros = micros;
+
+            assert_eq!(server.has_started_since(&position), expected, "{started_micros:?}");
+        }
+    }
+
+    #[test]
+    fn a_slot_that_repeats_what_was_streamed_proves_an_ordinary_restart() {
+        for (expected_end, first, latest_micros, expected) in [
+            (None, None, None, Ordinary),
+            (Some(40), Some(40), Some(99), Ordinary),
+            (Some(40), None, None, Doubtful),
+            (Some(40), Some(48), Some(99), Doubtful),
+            (Some(40), Some(40), Some(101), Doubtful),
+            (None, Some(48), Some(101), Doubtful),
+        ] {
+            let replay = Replay { first: first.map(Lsn), latest_micros };
+
+            assert_eq!(replay.continuation(expected_end.map(Lsn), 100), expected, "{replay:?}");
+        }
+    }
 
     #[test]
     fn only_a_server_whose_start_does_not_prove_the_position_is_doubted() {

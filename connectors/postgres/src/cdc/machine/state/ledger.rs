@@ -47,6 +47,8 @@ pub(crate) struct Ledger {
     pub stuck: BTreeSet<Purpose>,
     /// The OID of a mirror's database.
     pub database: Option<u32>,
+    /// See [`Position::started_micros`].
+    pub started_micros: Option<i64>,
     /// See [`Position::standby_started_micros`].
     pub standby_started_micros: Option<i64>,
     /// Whether an offset is due even if the server is idle, as on another timeline or after a skipped gap.
@@ -81,6 +83,7 @@ impl Ledger {
             awaited_scan: 0,
             stuck: BTreeSet::new(),
             database: None,
+            started_micros: None,
             standby_started_micros: None,
             owes_offset: false,
             resync: stored.resync,
@@ -109,6 +112,7 @@ impl Ledger {
             resync: self.resync.clone(),
             system: self.server.as_ref().map(|server| server.system.clone()),
             timeline: self.server.as_ref().map(|server| server.timeline),
+            started_micros: self.started_micros,
             standby_started_micros: self.standby_started_micros,
             database: self.database,
             publication: self.publication,

@@ -98,6 +98,7 @@ impl Signals {
                 SignalEffect::SetPaused(is_paused) => ledger.tables.set_paused(is_paused),
                 SignalEffect::Repair(id, repair) => reads.chunks.repairs.push(id, repair),
                 SignalEffect::Scan(position) => ledger.awaited_scan = ledger.awaited_scan.max(position),
+                SignalEffect::SuspectRestore(suspicion) => output.notices.push(Notice::SuspectedRestore(suspicion)),
                 SignalEffect::Inform(text) => output.inform(text),
                 SignalEffect::Warn(text) => output.warn(text),
                 SignalEffect::Report(reports) => output.notices.push(Notice::Problems("signals", reports)),

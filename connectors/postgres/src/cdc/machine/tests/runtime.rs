@@ -104,7 +104,12 @@ impl Runtime {
                 Notice::Stall(part, Some(text)) => drop(self.stalls.insert(part, text)),
                 Notice::Stall(part, None) => drop(self.stalls.remove(part)),
                 Notice::Table(table, StreamEvent::RepeatedRead) => self.repeated.push(table.to_string()),
-                Notice::Info(_) | Notice::Problems(..) | Notice::Table(..) | Notice::Held(_) | Notice::Copying(_) => {}
+                Notice::Info(_)
+                | Notice::Problems(..)
+                | Notice::Table(..)
+                | Notice::SuspectedRestore(_)
+                | Notice::Held(_)
+                | Notice::Copying(_) => {}
             }
         }
     }
