@@ -131,7 +131,7 @@ class Audit:
         seconds = time.monotonic() - began
 
         statements = self.statement_times_ms(position)
-        figure("audit pass", tables=self.shape.tables, rows=self.shape.rows, seconds=seconds,
+        figure("audit", tables=self.shape.tables, rows=self.shape.rows, seconds=seconds,
                statement_seconds=sum(statements) / 1000, longest_statement_ms=max(statements),
                node_cpu_seconds=(share - idle_share) * seconds,
                requests=self.store.requests, writes=self.store.writes, megabytes=self.store.bytes / 1e6)
@@ -169,7 +169,7 @@ class Audit:
         share = self.cpu_share(lambda: latencies.append(latency_p99_ms(self.source, seconds)))
 
         statements = self.statement_times_ms(position)
-        figure("audit at its pace", statements=len(statements), session_percent=sum(statements) / 10 / seconds,
+        figure("audit-pace", statements=len(statements), session_percent=sum(statements) / 10 / seconds,
                node_percent=100 * (share - idle_share), p99_ms_without=latencies[0], p99_ms_with=latencies[1])
 
 

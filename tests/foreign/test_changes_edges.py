@@ -20,10 +20,11 @@ from test_s3 import bucket, store  # noqa: F401
 
 
 class Pipeline:
-    """A source `shop` of the schema `copy`, and a sink of files."""
+    """A source `shop` of the schema `copy`, and a sink, by default of files."""
 
     def __init__(self, daemon, server, sink=FILES, **more):
-        self.daemon, self.worker = daemon, create(daemon, shop=source(server, **more), lake=sink | {"path": "out"})
+        path = {} if sink.get("connector.class") == "IcebergSink" else {"path": "out"}
+        self.daemon, self.worker = daemon, create(daemon, shop=source(server, **more), lake=sink | path)
 
     def directory(self, table):
         return self.daemon.directory / f"out/shop.copy.{table}"
