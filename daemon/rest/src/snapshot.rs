@@ -92,7 +92,7 @@ fn is_word(value: &Value, word: &str) -> bool {
     value.as_str().is_some_and(|text| text.eq_ignore_ascii_case(word))
 }
 
-/// Passes the signal to the connector's tasks, and returns its id once a crash can no longer lose it without a report.
+/// Passes the signal to the connector's tasks, and returns its id once a crash can no longer lose it.
 async fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Value>) -> Result<Response, RestError> {
     let view = rest.herder.view();
     if !view.contains(name) {
@@ -103,7 +103,7 @@ async fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Valu
     let text = Value::Object(signal).to_string();
     let (mut taken, mut rejection) = (false, SignalError::NotRunning);
     for (_, task) in view.running_tasks().into_iter().filter(|(id, _)| &*id.connector == name) {
-        match task.signal_once(TaskSignal { id: id.clone(), text: text.clone(), next: None }, kind) {
+        match task.signal_once(&TaskSignal { id: id.clone(), text: text.clone(), next: None }) {
             Ok(()) => taken = true,
             Err(error) => rejection = error,
         }

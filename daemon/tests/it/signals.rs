@@ -6,8 +6,8 @@ use levada_bus::{BoxFuture, Bus, BusAdmin, NewTopic, OwnerToken, WriteRecord, na
 use levada_connect::{
     source_task::{OffsetStore, SourceTaskOptions, SourceTaskSpec},
     task::{
-        AbandonedThreads, SignalError, TableNotes, TargetState, TaskHandle, TaskId, TaskRuntime, TaskStatus,
-        TaskStatusListener, TaskTimes,
+        AbandonedThreads, SignalError, SignalHistory, TableNotes, TargetState, TaskHandle, TaskId, TaskRuntime,
+        TaskStatus, TaskStatusListener, TaskTimes,
     },
 };
 use levada_connector_api::{
@@ -95,6 +95,15 @@ impl TaskStatusListener for Nothing {
 }
 
 impl TableNotes for Nothing {}
+
+/// The notes of a source that has read another topic, and has seen its signals up to this time.
+struct FormerTopic(i64);
+
+impl TableNotes for FormerTopic {
+    fn signal_history(&self, _: &TaskId) -> SignalHistory {
+        SignalHistory { topic_id: Some("former".to_owned()), seen_until_ms: Some(self.0) }
+    }
+}
 
 fn spawn(bus: &Arc<NativeBus>, topic: Option<SignalTopic>) -> (TaskHandle, Taken) {
     let taken = Taken::default();
@@ -188,6 +197,19 @@ async fn signals_arrive_directly_and_from_a_topic_after_the_offsets_that_the_tas
     let begun = [position(0, 9), position(4, 2), position(0, 0), position(4, 0)];
     let from_topic = [("old", 1), ("new", 3), ("meanwhile", 4)].map(|(text, next)| (text.to_owned(), Some((0, next))));
     assert_eq!(*taken.lock().unwrap(), [&begun[..], &from_topic].concat());
+
+    // A recreated topic has newer signals before the position. A restored one has those that the source has seen.
+    for (seen_until_ms, expected) in [(0, &["", "old", "new", "meanwhile"][..]), (i64::MAX, &["", "meanwhile"])] {
+        let taken = Taken::default();
+        let source = Listening { topic: signals(&[(0, 3)]), context: None, taken: taken.clone() };
+        let task = spawn_with(&bus, Box::new(source), Config::new(), |_, runtime| {
+            runtime.notes = Arc::new(FormerTopic(seen_until_ms));
+        });
+
+        eventually("the signals of the replaced topic come", has(&taken, expected.len())).await;
+        task.stop(Duration::from_secs(10)).await;
+        assert_eq!(Vec::from_iter(taken.lock().unwrap().iter().map(|(text, _)| text.clone())), expected);
+    }
 
     let (task, _) = spawn(&bus, None);
     eventually("its start is over", || async { task.signal(outside.clone()) != Err(SignalError::NotRunning) }).await;

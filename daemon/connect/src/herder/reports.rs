@@ -10,11 +10,11 @@ use crate::{
     old_values::OldValues,
     row_claims::RowClaims,
     store::{ConfigState, State, StatusKey, StatusStore, TargetState, TopicClaims},
-    task::{TableNotes, TaskId, TaskStatus, TaskStatusListener},
+    task::{SignalHistory, TableNotes, TaskId, TaskStatus, TaskStatusListener},
     topic_claims::Writer,
 };
 use levada_bus::{BoxFuture, LostRecords};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Preset};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, TaskSignal};
 use levada_env::Clock;
 use levada_table_sync::{
     ColumnEnds, GoneTables, ReportUnfilled, Review, RowSchemas,
@@ -301,19 +301,31 @@ impl TableNotes for TaskReports {
         Some(Arc::clone(&self.topic_claims))
     }
 
-    fn signal_topic_seen<'a>(
-        &'a self,
-        task: &'a TaskId,
-        id: String,
-        if_replaced: Option<Diagnostic>,
-    ) -> BoxFuture<'a, ()> {
+    fn kept_signals(&self, task: &TaskId) -> Vec<TaskSignal> {
+        self.statuses.read(|all| all.signals(&task.connector)).into_values().collect()
+    }
+
+    fn keep_signal(&self, task: &TaskId, signal: &TaskSignal) {
+        self.statuses.put_signal(&task.connector, &signal.id, &signal.text);
+    }
+
+    fn forget_signal(&self, task: &TaskId, id: &str) {
+        self.statuses.remove(StatusKey::Signal { connector: task.connector.to_string(), id: id.to_owned() });
+    }
+
+    fn signal_history(&self, task: &TaskId) -> SignalHistory {
+        let notes = &self.statuses.notes;
+        SignalHistory {
+            topic_id: notes.signal_topics.get(&task.connector),
+            seen_until_ms: notes.signal_times.get(&task.connector),
+        }
+    }
+
+    fn set_signal_history<'a>(&'a self, task: &'a TaskId, history: SignalHistory) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let ids = &self.statuses.notes.signal_topics;
-            if let Some(report) = if_replaced.filter(|_| ids.get(&task.connector).is_some_and(|known| known != id)) {
-                self.statuses.put_gap(&task.connector, &report);
-                self.statuses.flush().await;
-            }
-            self.statuses.notes.share(ids, &task.connector, Some(id)).await;
+            let notes = &self.statuses.notes;
+            notes.share(&notes.signal_topics, &task.connector, history.topic_id).await;
+            notes.share(&notes.signal_times, &task.connector, history.seen_until_ms).await;
         })
     }
 }

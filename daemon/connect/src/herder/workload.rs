@@ -103,7 +103,9 @@ impl Workload {
         match key {
             StatusKey::Connector(name) => self.share(name).has_instance(),
             StatusKey::Task(name, number) => self.share(name).has_task(*number),
-            StatusKey::Topic { .. } | StatusKey::Lost { .. } | StatusKey::Gap { .. } => false,
+            StatusKey::Topic { .. } | StatusKey::Lost { .. } | StatusKey::Gap { .. } | StatusKey::Signal { .. } => {
+                false
+            }
         }
     }
 

@@ -151,7 +151,7 @@ impl SourceTaskContext for Context {
     }
 
     fn accept_signals(&self, topic: Option<&SignalTopic>) -> Result<()> {
-        self.shared.inbox.accept();
+        self.shared.inbox.accept(&self.shared.id, &*self.shared.runtime.notes);
         if let Some(topic) = topic.cloned() {
             self.shared.runtime.tokio.spawn(signals::follow(Arc::clone(&self.shared), topic));
         }

@@ -1,8 +1,11 @@
 //! Reads signals for a running task from a topic, starting at the offsets that the task supplies.
+//!
+//! Those offsets may belong to a former topic. If that was restored, its signals must not run again. If it was recreated,
+//! the signals before those offsets are new. Their timestamps distinguish the two.
 
 use crate::{
     kinds::SIGNAL_LOST,
-    task::{BUS_RETRY, SharedTaskState, SignalError},
+    task::{BUS_RETRY, SharedTaskState, SignalError, SignalHistory},
 };
 use levada_bus::{BusAdmin, Result, TopicRecord};
 use levada_connector_api::{Diagnostic, SignalTopic, TaskSignal, TopicPartition};
@@ -49,29 +52,74 @@ async fn read(shared: &SharedTaskState, topic: &SignalTopic, from: &mut Option<B
     };
     let id = topic_id(shared, topic).await?;
     rewind_recreated(shared, topic, from, found.partitions).await?;
-    if let Some(id) = id.clone() {
-        // A restored topic can have a new id too, so its earlier signals must not run again.
-        let skips = has_position && from.values().any(|next| *next > 0);
-        let report = skips.then(|| replaced(topic, &id));
-        shared.runtime.notes.signal_topic_seen(&shared.id, id, report).await;
-    }
+    let skips = has_position && from.values().any(|next| *next > 0);
+    let new_after_ms = compare_topic(shared, topic, id.as_deref(), skips).await;
+
     let mut reader = shared.runtime.bus.reader(&topic.topic).await?;
     loop {
         let records = reader.next(WAIT).await?;
         if topic_id(shared, topic).await? != id {
             return Ok(());
         }
+
+        let mut signals = Vec::new();
+        let mut newest_ms = None;
         for record in records {
             let next = from.entry(record.partition).or_insert(0);
-            if record.offset < *next {
-                continue;
-            }
-            *next = record.offset + 1;
-            if let Some(signal) = signal(topic, record) {
-                deliver(shared, signal).await;
+            let is_before_position = record.offset < *next;
+            *next = (*next).max(record.offset + 1);
+
+            let time_ms = record.timestamp;
+            let Some(signal) = signal(topic, record) else { continue };
+            newest_ms = newest_ms.max(Some(time_ms));
+            if !is_before_position {
+                signals.push(signal);
+            } else if new_after_ms.is_some_and(|seen_ms| time_ms > seen_ms) {
+                // No position will ever lead back to it, so it is kept like a signal from the REST interface.
+                let signal = TaskSignal { next: None, ..signal };
+                deliver(shared, signal.clone()).await;
+                shared.inbox.keep(&signal, &shared.id, &*shared.runtime.notes);
             }
         }
+
+        // A signal counts as seen before any offset can pass it.
+        note_seen(shared, newest_ms).await;
+        for signal in signals {
+            deliver(shared, signal).await;
+        }
         tokio::task::yield_now().await;
+    }
+}
+
+/// Compares the topic with the one in which the task's positions began. If it is another one, of which the task `skips`
+/// records, returns the time after which those are new.
+async fn compare_topic(shared: &SharedTaskState, topic: &SignalTopic, id: Option<&str>, skips: bool) -> Option<i64> {
+    let notes = &shared.runtime.notes;
+    let known = notes.signal_history(&shared.id);
+    let id = id?;
+
+    if skips && known.topic_id.as_ref().is_some_and(|known| known != id) {
+        if known.seen_until_ms.is_some() {
+            return known.seen_until_ms;
+        }
+        notes.gap_found(&shared.id, &replaced(topic, id));
+        notes.reports_stored().await;
+    }
+
+    let seen_until_ms = known.seen_until_ms.or(Some(shared.runtime.clock.wall_ms()));
+    notes.set_signal_history(&shared.id, SignalHistory { topic_id: Some(id.to_owned()), seen_until_ms }).await;
+    None
+}
+
+/// Stores that the task has seen the signals up to `newest_ms`.
+async fn note_seen(shared: &SharedTaskState, newest_ms: Option<i64>) {
+    let notes = &shared.runtime.notes;
+    let known = notes.signal_history(&shared.id);
+
+    if newest_ms > known.seen_until_ms {
+        // The signals that were kept have to be durable first.
+        notes.reports_stored().await;
+        notes.set_signal_history(&shared.id, SignalHistory { seen_until_ms: newest_ms, ..known }).await;
     }
 }
 
@@ -79,6 +127,7 @@ async fn topic_id(shared: &SharedTaskState, topic: &SignalTopic) -> Result<Optio
     Ok(shared.runtime.bus.topic_ids(std::slice::from_ref(&topic.topic)).await?.pop().map(|(_, id)| id))
 }
 
+/// The report for a topic that was replaced before any time of its signals was stored.
 fn replaced(topic: &SignalTopic, id: &str) -> Diagnostic {
     let text = format!(
         "the signal topic {} was replaced, and the task skips the signals before its position in the former one; resend them",

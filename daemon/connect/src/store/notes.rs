@@ -332,8 +332,11 @@ declare_notes! {
     pub waiting: BTreeMap<String, BTreeMap<String, i64>> = "levada-waiting-", Connector;
     /// The problems and the state of each task, under its id in place of a connector's name.
     pub tasks: TaskNote = "levada-problems-", Subject;
-    /// The id of the topic from which a source last read signals. Like its offsets, this outlives the connector.
+    /// The id of the topic in which a source's positions for signals began. Like its offsets, this outlives the connector.
     pub(crate) signal_topics: String = "levada-signal-topic-", Name;
+    /// A time that no signal exceeds which it has seen in a topic, in milliseconds since the epoch. Workers of 0.5.0 do not
+    /// store it.
+    pub(crate) signal_times: i64 = "levada-signal-time-", Name;
     /// What each deleted connector has left behind.
     pub remains: Remains = "levada-remains-", Name;
     /// The tables of a CDC source whose offsets were removed, by topic, each with its `LogQuery::definition`. Like the

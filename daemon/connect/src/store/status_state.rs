@@ -3,7 +3,7 @@
 use super::{record::to_bytes, stored_report::StoredReport};
 use bytes::Bytes;
 use levada_bus::LostRecords;
-use levada_connector_api::{Diagnostic, DiagnosticKind, TopicPartition};
+use levada_connector_api::{Diagnostic, DiagnosticKind, TaskSignal, TopicPartition};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -109,6 +109,14 @@ pub enum StatusKey {
         /// What all occurrences of the gap have in common.
         subject: String,
     },
+    /// `status-signal-ID:connector-NAME`: a signal that no offset records yet. Kafka Connect and earlier releases ignore
+    /// this key.
+    Signal {
+        /// The connector's name.
+        connector: String,
+        /// The signal's id.
+        id: String,
+    },
 }
 
 impl StatusKey {
@@ -153,6 +161,10 @@ impl StatusKey {
             let (subject, connector) = gap.split_once(":connector-")?;
             return Some(Self::Gap { connector: connector.to_owned(), subject: subject.to_owned() });
         }
+        if let Some(signal) = key.strip_prefix("status-signal-") {
+            let (id, connector) = signal.split_once(":connector-")?;
+            return Some(Self::Signal { connector: connector.to_owned(), id: id.to_owned() });
+        }
         // A topic's name holds no colon, so the first one ends it.
         let (topic, connector) = key.strip_prefix("status-topic-")?.split_once(":connector-")?;
         Some(Self::Topic { connector: connector.to_owned(), topic: topic.to_owned() })
@@ -165,6 +177,7 @@ impl StatusKey {
             Self::Task(name, number) => format!("status-task-{name}-{number}"),
             Self::Topic { connector, topic } => format!("status-topic-{topic}:connector-{connector}"),
             Self::Gap { connector, subject } => format!("status-gap-{subject}:connector-{connector}"),
+            Self::Signal { connector, id } => format!("status-signal-{id}:connector-{connector}"),
             Self::Lost { connector, topic, partition, from } => {
                 format!("status-lost-{topic}:{partition}:{from}:connector-{connector}")
             }
@@ -178,6 +191,7 @@ impl StatusKey {
             | Self::Task(name, _)
             | Self::Topic { connector: name, .. }
             | Self::Gap { connector: name, .. }
+            | Self::Signal { connector: name, .. }
             | Self::Lost { connector: name, .. } => name,
         }
     }
@@ -201,6 +215,13 @@ pub enum StatusValue {
     Lost {
         /// The offset after the last lost record.
         to: i64,
+    },
+    /// A signal that has to be delivered again if its task ends.
+    Signal {
+        /// Its place among the connector's signals.
+        number: i64,
+        /// Its JSON.
+        text: String,
     },
 }
 
@@ -231,6 +252,7 @@ pub(super) fn encode(key: &StatusKey, value: &StatusValue) -> Bytes {
         }
         StatusValue::Gap(gap) => json!(gap),
         StatusValue::Lost { to } => json!({ "end_offset": to }),
+        StatusValue::Signal { number, text } => json!({ "number": number, "text": text }),
     })
 }
 
@@ -243,6 +265,9 @@ pub(super) fn parse(key: &StatusKey, value: &[u8]) -> Option<StatusValue> {
     }
     if let StatusKey::Lost { .. } = key {
         return Some(StatusValue::Lost { to: value.get("end_offset")?.as_i64()? });
+    }
+    if let StatusKey::Signal { .. } = key {
+        return Some(StatusValue::Signal { number: value.get("number")?.as_i64()?, text: text("text")? });
     }
     if let StatusKey::Topic { .. } = key {
         let topic = value.get("topic")?;
@@ -298,7 +323,9 @@ impl StatusState {
     pub fn connector(&self, name: &str) -> Option<&Status> {
         match self.entries.get(&StatusKey::Connector(name.to_owned()))? {
             StatusValue::Status(status) => Some(status),
-            StatusValue::Topic { .. } | StatusValue::Lost { .. } | StatusValue::Gap(_) => None,
+            StatusValue::Topic { .. } | StatusValue::Lost { .. } | StatusValue::Gap(_) | StatusValue::Signal { .. } => {
+                None
+            }
         }
     }
 
@@ -372,6 +399,18 @@ impl StatusState {
         of_connector.collect()
     }
 
+    /// The signals that a connector's offsets do not record yet, by their numbers.
+    pub(crate) fn signals(&self, name: &str) -> BTreeMap<i64, TaskSignal> {
+        let first = StatusKey::Signal { connector: name.to_owned(), id: String::new() };
+        let of_connector = self.entries.range(first..).map_while(|entry| match entry {
+            (StatusKey::Signal { connector, id }, StatusValue::Signal { number, text }) if connector == name => {
+                Some((*number, TaskSignal { id: id.clone(), text: text.clone(), next: None }))
+            }
+            _ => None,
+        });
+        of_connector.collect()
+    }
+
     /// All keys with their values.
     pub fn iter(&self) -> impl Iterator<Item = (&StatusKey, &StatusValue)> {
         self.entries.iter()
@@ -412,6 +451,19 @@ mod tests {
         let bytes = encode(&key, &value);
         assert_eq!(bytes, r#"{"topic":{"name":"t","connector":"c:connector-d","task":2,"discoverTimestamp":5}}"#);
         assert_eq!(parse(&key, &bytes), Some(value));
+    }
+
+    #[test]
+    fn signals_are_replayed_in_their_order_for_their_connector_alone() {
+        let mut state = StatusState::default();
+        for (connector, id, number) in [("c", "a", 2), ("c", "b", 1), ("d", "c", 0)] {
+            let key = StatusKey::Signal { connector: connector.into(), id: id.into() };
+            let value = encode(&key, &StatusValue::Signal { number, text: format!("{{{id}}}") });
+            state.apply(&key.encode(), Some(&value));
+        }
+
+        let texts: Vec<_> = state.signals("c").into_values().map(|signal| signal.text).collect();
+        assert_eq!(texts, ["{b}", "{a}"]);
     }
 
     #[test]

@@ -121,7 +121,9 @@ impl StatusStore {
             .await?;
         let newest = loaded.iter().filter_map(|(_, value)| match value {
             StatusValue::Status(status) => Some(status.generation),
-            StatusValue::Topic { .. } | StatusValue::Lost { .. } | StatusValue::Gap(_) => None,
+            StatusValue::Topic { .. } | StatusValue::Lost { .. } | StatusValue::Gap(_) | StatusValue::Signal { .. } => {
+                None
+            }
         });
         self.generation.store(newest.max().unwrap_or_default().saturating_add(1), Ordering::Release);
         self.logged.lock().clone_from(&loaded);
@@ -259,6 +261,16 @@ impl StatusStore {
                 self.mark(key);
             }
         }
+    }
+
+    /// Stores a signal after the connector's earlier ones.
+    pub(crate) fn put_signal(&self, connector: &str, id: &str, text: &str) {
+        let key = StatusKey::Signal { connector: connector.to_owned(), id: id.to_owned() };
+
+        let mut all = self.state.write();
+        let number = all.signals(connector).last_key_value().map_or(0, |(last, _)| last + 1);
+        all.put(key.clone(), StatusValue::Signal { number, text: text.to_owned() });
+        self.mark(key);
     }
 
     /// Notes that a sink has skipped records that were gone. Once a partition has many ranges, the preceding one is extended

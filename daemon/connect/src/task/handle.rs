@@ -6,7 +6,7 @@ use super::{
     supervisor::SharedTaskState,
 };
 use levada_bus::BoxFuture;
-use levada_connector_api::{Diagnostic, Progress, TaskSignal};
+use levada_connector_api::{Progress, TaskSignal};
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -88,15 +88,11 @@ impl TaskHandle {
         self.shared.signal_task(signal)
     }
 
-    /// Queues a signal of the type `kind`, and reports it if the task ends before its next commit.
-    pub(crate) fn signal_once(&self, signal: TaskSignal, kind: &str) -> Result<(), SignalError> {
-        let id = signal.id.clone();
-        self.signal(signal).map(|()| self.shared.inbox.watch(id, kind, &self.shared.id, &*self.shared.runtime.notes))
-    }
-
-    /// Whether `report` is about such a signal, and the task can still store it.
-    pub(crate) fn has_signal(&self, report: &Diagnostic) -> bool {
-        !self.shared.is_ended() && self.shared.inbox.awaits_commit(report)
+    /// Queues a signal, which the next task gets if this one ends before it has committed the effect.
+    pub(crate) fn signal_once(&self, signal: &TaskSignal) -> Result<(), SignalError> {
+        self.signal(signal.clone())?;
+        self.shared.inbox.keep(signal, &self.shared.id, &*self.shared.runtime.notes);
+        Ok(())
     }
 
     /// Derived health.

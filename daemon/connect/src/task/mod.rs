@@ -56,7 +56,7 @@ pub use signals::SignalError;
 pub use stage::Stage;
 pub use status::{TaskId, TaskStatus, TaskStatusListener};
 pub(crate) use supervisor::{SharedTaskState, ThreadKind};
-pub use table_notes::TableNotes;
+pub use table_notes::{SignalHistory, TableNotes};
 pub(crate) use thread::{Body, Next, start_thread};
 pub(crate) use waits::BUS_RETRY;
 

@@ -1,17 +1,16 @@
 //! The queue of signals for a running task, from the REST interface and from a topic. It is bounded in bytes.
 //!
-//! Nobody repeats a user's signal, so the report of its loss is written to the status topic in advance, where it survives a crash.
-//! The health omits the report while the task has the signal, and a commit removes it.
+//! Nobody repeats a user's signal, so it is kept in the status topic until a commit has followed it. If the task ends before
+//! that, the next one gets the signal.
 
 use super::{TableNotes, TaskId};
-use crate::kinds::SIGNAL_LOST;
-use levada_connector_api::{Diagnostic, SignalCheck, TaskSignal};
+use levada_connector_api::{SignalCheck, TaskSignal};
 use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The capacity of a task's queue in bytes. A single signal always fits.
 const MAX_QUEUED_BYTES: usize = 1 << 20;
-/// Beyond this many, the oldest report is withdrawn (invariant 9).
+/// Beyond this many, the oldest signal is no longer kept (invariant 9).
 const MAX_UNSTORED: usize = 1000;
 
 /// Why a task can't be signalled.
@@ -42,16 +41,25 @@ struct State {
     started: bool,
     waiting: Vec<TaskSignal>,
     bytes: usize,
-    /// The reports of users' signals that no commit has followed yet. The occurrence of each is its signal's id.
-    unstored: Vec<Diagnostic>,
+    /// The ids of the kept signals that no commit has followed yet.
+    unstored: Vec<String>,
     /// Those that one commit has followed. In a busy task, that one may have had only earlier offsets.
-    in_doubt: Vec<Diagnostic>,
+    in_doubt: Vec<String>,
 }
 
 impl Signals {
-    /// Notes that the task accepts signals.
-    pub(crate) fn accept(&self) {
-        self.0.lock().accepted = true;
+    /// Notes that the task accepts signals, and queues those that its predecessors have left.
+    pub(crate) fn accept(&self, task: &TaskId, notes: &dyn TableNotes) {
+        let mut state = self.0.lock();
+        if std::mem::replace(&mut state.accepted, true) {
+            return;
+        }
+
+        for signal in notes.kept_signals(task) {
+            state.unstored.push(signal.id.clone());
+            state.bytes += size(&signal);
+            state.waiting.push(signal);
+        }
     }
 
     /// Sets the function with which the task validates signals.
@@ -79,7 +87,7 @@ impl Signals {
     pub(crate) fn push(&self, signal: TaskSignal) -> Result<(), SignalError> {
         let mut state = self.0.lock();
         let state = state.taking()?;
-        let bytes = signal.id.len() + signal.text.len() + 64;
+        let bytes = size(&signal);
         if !state.waiting.is_empty() && state.bytes + bytes > MAX_QUEUED_BYTES {
             return Err(SignalError::Full);
         }
@@ -88,15 +96,14 @@ impl Signals {
         Ok(())
     }
 
-    /// Notes that nobody will repeat the queued signal `id`.
-    pub(crate) fn watch(&self, id: String, kind: &str, task: &TaskId, notes: &dyn TableNotes) {
-        let text = format!("the task that accepted the signal {kind} with the id {id} has not stored it; resend it");
-        let report = Diagnostic::note(text).with_kind(SIGNAL_LOST).with_occurrence(id);
+    /// Keeps a queued signal that nobody will repeat.
+    pub(crate) fn keep(&self, signal: &TaskSignal, task: &TaskId, notes: &dyn TableNotes) {
         let unstored = &mut self.0.lock().unstored;
-        notes.gap_found(task, &report);
-        unstored.push(report);
+        notes.keep_signal(task, signal);
+        unstored.push(signal.id.clone());
+
         if unstored.len() > MAX_UNSTORED {
-            notes.gap_closed(task, &unstored.remove(0));
+            notes.forget_signal(task, &unstored.remove(0));
         }
     }
 
@@ -104,23 +111,16 @@ impl Signals {
     pub(crate) fn committed(&self, task: &TaskId, notes: &dyn TableNotes) {
         self.settled(task, notes);
         let State { unstored, in_doubt, waiting, .. } = &mut *self.0.lock();
-        let is_taken =
-            |report: &mut Diagnostic| waiting.iter().all(|signal| report.occurrence.as_ref() != Some(&signal.id));
+        let is_taken = |id: &mut String| waiting.iter().all(|signal| signal.id != *id);
         in_doubt.extend(unstored.extract_if(.., is_taken));
     }
 
     /// Notes that the last commit has left no offset behind.
     pub(crate) fn settled(&self, task: &TaskId, notes: &dyn TableNotes) {
         let stored = std::mem::take(&mut self.0.lock().in_doubt);
-        for report in &stored {
-            notes.gap_closed(task, report);
+        for id in &stored {
+            notes.forget_signal(task, id);
         }
-    }
-
-    /// Whether `report` is about a signal that still awaits a commit.
-    pub(crate) fn awaits_commit(&self, report: &Diagnostic) -> bool {
-        let state = self.0.lock();
-        state.unstored.iter().chain(&state.in_doubt).any(|own| own.occurrence == report.occurrence)
     }
 
     /// Takes all queued signals.
@@ -129,6 +129,11 @@ impl Signals {
         state.bytes = 0;
         std::mem::take(&mut state.waiting)
     }
+}
+
+/// The bytes that a signal takes in the queue.
+fn size(signal: &TaskSignal) -> usize {
+    signal.id.len() + signal.text.len() + 64
 }
 
 impl State {
@@ -146,35 +151,52 @@ impl State {
 mod tests {
     use super::*;
 
-    /// The reports that a crash would leave.
+    /// The signals that a crash would leave.
     #[derive(Default)]
-    struct Stored(Mutex<Vec<Diagnostic>>);
+    struct Stored(Mutex<Vec<TaskSignal>>);
 
     impl TableNotes for Stored {
-        fn gap_found(&self, _: &TaskId, gap: &Diagnostic) {
-            self.0.lock().push(gap.clone());
+        fn kept_signals(&self, _: &TaskId) -> Vec<TaskSignal> {
+            self.0.lock().clone()
         }
 
-        fn gap_closed(&self, _: &TaskId, gap: &Diagnostic) {
-            self.0.lock().retain(|known| known != gap);
+        fn keep_signal(&self, _: &TaskId, signal: &TaskSignal) {
+            self.0.lock().push(signal.clone());
+        }
+
+        fn forget_signal(&self, _: &TaskId, id: &str) {
+            self.0.lock().retain(|known| known.id != id);
         }
     }
 
+    fn task() -> TaskId {
+        TaskId { connector: "s".into(), task: 0 }
+    }
+
     #[test]
-    fn the_report_of_a_signal_is_stored_until_its_effect_is_committed() {
+    fn a_signal_goes_to_the_next_task_until_its_effect_is_committed() {
+        let signal = TaskSignal { id: "1".to_owned(), text: "{}".to_owned(), next: None };
+        let start = |stored: &Stored| {
+            let signals = Signals::default();
+            signals.accept(&task(), stored);
+            signals
+        };
+
         for end in [Signals::committed, Signals::settled] {
-            let (signals, stored, task) =
-                (Signals::default(), Stored::default(), TaskId { connector: "s".into(), task: 0 });
-            signals.accept();
-            signals.push(TaskSignal { id: "1".to_owned(), text: String::new(), next: None }).unwrap();
-            signals.watch("1".to_owned(), "execute-snapshot", &task, &stored);
-            signals.committed(&task, &stored);
-            end(&signals, &task, &stored);
-            signals.take();
-            signals.committed(&task, &stored);
-            assert!(signals.awaits_commit(&stored.0.lock()[0]));
-            end(&signals, &task, &stored);
-            assert!(stored.0.lock().is_empty());
+            let stored = Stored::default();
+            let first = start(&stored);
+            first.push(signal.clone()).unwrap();
+            first.keep(&signal, &task(), &stored);
+            first.committed(&task(), &stored);
+            end(&first, &task(), &stored);
+
+            let second = start(&stored);
+            assert_eq!(second.take(), std::slice::from_ref(&signal));
+            second.committed(&task(), &stored);
+            assert_eq!(stored.0.lock().len(), 1);
+
+            end(&second, &task(), &stored);
+            assert_eq!(start(&stored).take(), []);
         }
     }
 
@@ -185,7 +207,7 @@ mod tests {
         assert_eq!(signals.push(signal(1)), Err(SignalError::NotRunning));
         signals.started();
         assert_eq!(signals.push(signal(1)), Err(SignalError::NotTaken));
-        signals.accept();
+        signals.accept(&task(), &Stored::default());
         assert_eq!(signals.push(signal(2 * MAX_QUEUED_BYTES)), Ok(()));
         assert_eq!(signals.push(signal(1)), Err(SignalError::Full));
         assert_eq!(signals.take().len(), 1);

@@ -3,12 +3,21 @@
 use super::status::TaskId;
 use crate::{cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
-use levada_connector_api::{Diagnostic, DiagnosticKind};
+use levada_connector_api::{Diagnostic, DiagnosticKind, TaskSignal};
 use levada_table_sync::{ColumnEnds, GoneTables, ReportUnfilled, Review, RowSchemas, consistency::OtherMoments};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+
+/// What distinguishes the signals of a recreated topic from those of a restored one. Both have a new id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SignalHistory {
+    /// The id of the topic in which the source's positions began.
+    pub topic_id: Option<String>,
+    /// A time that no signal exceeds which the source has seen, in milliseconds since the epoch.
+    pub seen_until_ms: Option<i64>,
+}
 
 /// What the worker knows about tables and topics, and the damage that tasks find in them. Task threads and supervisors
 /// call it, so it must not block. The default methods know nothing and store nothing.
@@ -115,13 +124,24 @@ pub trait TableNotes: Send + Sync {
         None
     }
 
-    /// The task reads signals from the topic with this id. `if_replaced` is reported if it has read another one before.
-    fn signal_topic_seen<'a>(
-        &'a self,
-        _task: &'a TaskId,
-        _id: String,
-        _if_replaced: Option<Diagnostic>,
-    ) -> BoxFuture<'a, ()> {
+    /// The signals that the connector's earlier tasks have accepted, and that no offset records.
+    fn kept_signals(&self, _task: &TaskId) -> Vec<TaskSignal> {
+        Vec::new()
+    }
+
+    /// The task has accepted a signal that nobody repeats. It is durable after [`Self::reports_stored`].
+    fn keep_signal(&self, _task: &TaskId, _signal: &TaskSignal) {}
+
+    /// The task's offsets record the signal with this id.
+    fn forget_signal(&self, _task: &TaskId, _id: &str) {}
+
+    /// What is known of the topic from which the connector has read signals.
+    fn signal_history(&self, _task: &TaskId) -> SignalHistory {
+        SignalHistory::default()
+    }
+
+    /// Replaces that. The future resolves after an attempt to store it.
+    fn set_signal_history<'a>(&'a self, _task: &'a TaskId, _history: SignalHistory) -> BoxFuture<'a, ()> {
         Box::pin(std::future::ready(()))
     }
 

@@ -29,7 +29,7 @@ use super::{
     task::{KnownState, SignalError, TargetState, TaskHealth, TaskId, TaskMetrics},
 };
 use levada_bus::BoxFuture;
-use levada_connector_api::{Config, ConnectorContext, Diagnostic, OffsetChange, Progress, TaskSignal};
+use levada_connector_api::{Config, ConnectorContext, OffsetChange, Progress, TaskSignal};
 use levada_env::time::Duration;
 use std::{fmt, sync::Arc};
 
@@ -80,13 +80,9 @@ pub trait RunningTask: Send + Sync {
     fn signal(&self, _signal: TaskSignal) -> Result<(), SignalError> {
         Err(SignalError::NotTaken)
     }
-    /// Queues a user's signal of this type, which nobody repeats. It is reported if the task ends before its next commit.
-    fn signal_once(&self, signal: TaskSignal, _kind: &str) -> Result<(), SignalError> {
-        self.signal(signal)
-    }
-    /// Whether `report` is about such a signal, and the task can still store it.
-    fn has_signal(&self, _report: &Diagnostic) -> bool {
-        false
+    /// Queues a user's signal, which nobody repeats. The next task gets it if this one ends before its next commit.
+    fn signal_once(&self, signal: &TaskSignal) -> Result<(), SignalError> {
+        self.signal(signal.clone())
     }
 }
 

@@ -3,7 +3,7 @@
 use super::RunningTask;
 use crate::task::{KnownState, SignalError, TaskHandle, TaskHealth, TaskMetrics};
 use levada_bus::BoxFuture;
-use levada_connector_api::{Diagnostic, Progress, TaskSignal};
+use levada_connector_api::{Progress, TaskSignal};
 use levada_env::time::Duration;
 use std::sync::Arc;
 
@@ -54,11 +54,7 @@ impl RunningTask for TaskHandle {
         Self::signal(self, signal)
     }
 
-    fn signal_once(&self, signal: TaskSignal, kind: &str) -> Result<(), SignalError> {
-        Self::signal_once(self, signal, kind)
-    }
-
-    fn has_signal(&self, report: &Diagnostic) -> bool {
-        Self::has_signal(self, report)
+    fn signal_once(&self, signal: &TaskSignal) -> Result<(), SignalError> {
+        Self::signal_once(self, signal)
     }
 }

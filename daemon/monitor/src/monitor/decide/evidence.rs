@@ -40,8 +40,6 @@ pub(crate) struct Evidence<'a> {
     pub is_keyed: bool,
     pub target: verdicts::TargetKind,
     pub gaps: Gaps,
-    /// The ids of the stored reports about signals that a running task can still commit.
-    pub pending_signals: Vec<String>,
     pub positions: Option<Arc<SinkPositions>>,
     pub verification: Option<LastVerification>,
     /// What the checks of its configuration have found.
@@ -113,11 +111,7 @@ impl Evidence<'_> {
     }
 
     fn stored_reports(&self) -> Vec<Report> {
-        let mut causes = self.gaps.causes(self.name, self.is_keyed);
-        if !self.pending_signals.is_empty() {
-            causes.retain(|cause| !self.pending_signals.contains(&cause.diagnostic.id()));
-        }
-
+        let causes = self.gaps.causes(self.name, self.is_keyed);
         causes.into_iter().map(|cause| self.reporter.report(cause)).collect()
     }
 }

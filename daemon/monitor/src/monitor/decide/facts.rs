@@ -5,7 +5,6 @@ use crate::{facts::RunState, monitor::state::Monitor};
 use levada_connect::{
     cause::CauseKind,
     herder::{TaskRuns, View},
-    kinds::SIGNAL_LOST,
     reports::Reporter,
     state_adapter::Implied,
     store::{ConnectorStatus, State, Status, TaskNote},
@@ -13,7 +12,7 @@ use levada_connect::{
     topic_claims::Writer,
     worker::RunningTask,
 };
-use levada_connector_api::{Activity, Diagnostic};
+use levada_connector_api::Activity;
 use levada_reconciler::Report;
 use levada_table_sync::consistency::{Moment, NoMoment, common_moment};
 use std::sync::Arc;
@@ -57,10 +56,6 @@ pub(super) fn observe(
     let gaps = view.gaps(name);
     let dismissals = view.dismissals(name);
 
-    let is_pending =
-        |report: &&Diagnostic| report.kind == SIGNAL_LOST && running.iter().any(|(_, task)| task.has_signal(report));
-    let pending_signals = gaps.reported().iter().filter(is_pending).map(Diagnostic::id).collect();
-
     let evidence = Evidence {
         name,
         reporter: if is_source { Reporter::Source(name) } else { Reporter::Sink },
@@ -74,7 +69,6 @@ pub(super) fn observe(
         is_keyed: monitor.profiles.get(name).is_some_and(|sink| sink.keeps_by_key(None)),
         target: target_kind(monitor, name),
         gaps,
-        pending_signals,
         positions: monitor.positions(name),
         verification: monitor.last_verification(name),
         checks: monitor.findings.of(name),
@@ -157,7 +151,7 @@ mod tests {
         testing::{MemoryBus, eventually, options, workload},
         worker::WorkerOptions,
     };
-    use levada_connector_api::{DiagnosticKind, TableCondition};
+    use levada_connector_api::{Diagnostic, DiagnosticKind, TableCondition};
     use levada_env::time::Duration;
     use levada_table_sync::cutover::Retirement;
 
