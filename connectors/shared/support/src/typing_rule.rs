@@ -5,7 +5,7 @@ use levada_connector_api::{
     block::RecordRef,
     config::{ConfigErrors, KeyError},
 };
-use levada_formats::typing::Given;
+use levada_formats::typing::{Given, Times};
 
 /// How values without a schema get one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,9 +13,9 @@ pub enum TypingRule {
     /// They get none.
     None,
     /// A file with a JSON Schema.
-    File(String),
+    File(String, Times),
     /// A file with a JSON Schema, which also validates each value.
-    ValidatedFile(String),
+    ValidatedFile(String, Times),
     /// It is inferred from the records.
     Infer,
     /// It is inferred as `preset=json` does: flat, with times and JSON columns.
@@ -23,10 +23,10 @@ pub enum TypingRule {
 }
 
 impl TypingRule {
-    /// Reads `schemaless.schema.file` and `schemaless.schema.infer`.
-    pub fn of_keys(file: Option<&str>, infer: bool) -> Self {
+    /// Reads `schemaless.schema.file`, `schemaless.schema.times` and `schemaless.schema.infer`.
+    pub fn of_keys(file: Option<&str>, times: Times, infer: bool) -> Self {
         match file.filter(|file| !file.is_empty()) {
-            Some(file) => Self::File(file.to_owned()),
+            Some(file) => Self::File(file.to_owned(), times),
             None if infer => Self::Infer,
             None => Self::None,
         }
@@ -43,8 +43,8 @@ impl TypingRule {
     /// Applies `schemaless.schema.validate`, which needs a file.
     pub fn validating(self, validate: bool) -> Self {
         match self {
-            Self::File(file) if validate => Self::ValidatedFile(file),
-            _ if validate => Self::ValidatedFile(String::new()),
+            Self::File(file, times) if validate => Self::ValidatedFile(file, times),
+            _ if validate => Self::ValidatedFile(String::new(), Times::Exact),
             other => other,
         }
     }
@@ -57,7 +57,7 @@ impl TypingRule {
     /// Like [`Self::check_applies`], for one record.
     #[inline]
     pub fn check_applies_to(&self, record: RecordRef<'_>) -> levada_connector_api::Result<()> {
-        if matches!(self, Self::ValidatedFile(_)) && record.value_schema().is_some() && !record.value().is_null() {
+        if matches!(self, Self::ValidatedFile(..)) && record.value_schema().is_some() && !record.value().is_null() {
             return Err(ConnectorError::config(
                 "schemaless.schema.validate only checks values without a schema: use JsonConverter with schemas.enable=false, or \
                  JsonSchemaConverter with json.fail.invalid.schema=true instead of this key",
@@ -70,14 +70,14 @@ impl TypingRule {
     pub fn given(&self) -> Result<Option<Given>, ConfigErrors> {
         match self {
             Self::None | Self::Infer | Self::Preset => Ok(None),
-            Self::ValidatedFile(file) if file.is_empty() => Err(ConfigErrors(vec![KeyError::invalid(
+            Self::ValidatedFile(file, _) if file.is_empty() => Err(ConfigErrors(vec![KeyError::invalid(
                 "schemaless.schema.validate",
                 "true",
                 "it needs schemaless.schema.file",
             )])),
-            Self::File(file) | Self::ValidatedFile(file) => Given::of_file(file)
+            Self::File(file, times) | Self::ValidatedFile(file, times) => Given::of_file(file, *times)
                 .and_then(|typing| {
-                    typing.validating(matches!(self, Self::ValidatedFile(_))).map_err(|error| error.to_string())
+                    typing.validating(matches!(self, Self::ValidatedFile(..))).map_err(|error| error.to_string())
                 })
                 .map(Some)
                 .map_err(|reason| ConfigErrors(vec![KeyError::invalid("schemaless.schema.file", file, &reason)])),
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn validation_without_a_file_is_an_error() {
-        assert!(TypingRule::of_keys(None, true).validating(true).given().is_err());
-        assert!(TypingRule::of_keys(None, true).validating(false).given().is_ok());
+        assert!(TypingRule::of_keys(None, Times::Exact, true).validating(true).given().is_err());
+        assert!(TypingRule::of_keys(None, Times::Exact, true).validating(false).given().is_ok());
     }
 }

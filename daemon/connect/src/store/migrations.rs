@@ -222,6 +222,13 @@ const DEFAULTS_OF_0_5_0: &[FormerDefault] = &[
         value: "continue",
         consequence: "the sink writes to the empty mount point while its volume is not mounted",
     },
+    FormerDefault {
+        classes: &[],
+        condition: |config| has_value(config, "schemaless.schema.file"),
+        key: "schemaless.schema.times",
+        value: "millis",
+        consequence: "a date-time of the schema file keeps only milliseconds",
+    },
     // A later release begins a table and a migration of its own.
 ];
 

@@ -1,6 +1,6 @@
 //! Converts schemaless values to values of a schema.
 
-use super::{Form, Node, Object};
+use super::{Form, INSTANT, Node, Object, Times};
 use crate::{
     FormatError, Result, embedded_json, exact_number::verbatim_text, json_value::type_name, limits::ValueCount,
 };
@@ -18,6 +18,7 @@ pub(super) struct Walk<'a> {
     /// The properties around the current value.
     pub path: Vec<&'a str>,
     pub omitted: &'a mut BTreeSet<String>,
+    pub times: Times,
 }
 
 impl Walk<'_> {
@@ -42,7 +43,7 @@ pub(super) fn by_plan<'a>(node: &'a Node, value: &Value, walk: &mut Walk<'a>) ->
             let entry = |(key, value): &(Value, Value)| Ok((key.clone(), by_plan(item, value, walk)?));
             Value::Map(entries.iter().map(entry).collect::<Result<_>>()?)
         }
-        _ => typed(&node.schema, value)?,
+        _ => typed(&node.schema, value, walk.times)?,
     })
 }
 
@@ -74,7 +75,7 @@ fn by_properties<'a>(
 }
 
 /// Converts a schemaless value to `schema`, or fails if it does not match.
-fn typed(schema: &Arc<Schema>, value: &Value) -> Result<Value> {
+fn typed(schema: &Arc<Schema>, value: &Value, times: Times) -> Result<Value> {
     Ok(match (schema.kind, value) {
         (_, Value::Null) if schema.optional => Value::Null,
         (_, Value::Null) => return Err(FormatError::record("a value is missing, and its schema requires one")),
@@ -91,10 +92,18 @@ fn typed(schema: &Arc<Schema>, value: &Value) -> Result<Value> {
         (SchemaType::Int64, Value::Float64(number)) if number.fract() == 0.0 && number.abs() < 9e15 => {
             Value::Int64(*number as i64)
         }
-        (SchemaType::Int64, Value::String(text)) if schema.name.as_deref() == Some(logical::TIMESTAMP) => {
+        (SchemaType::Int64, Value::String(text))
+            if matches!(schema.name.as_deref(), Some(INSTANT | logical::TIMESTAMP)) =>
+        {
             let time: Timestamp =
                 text.parse().map_err(|_| not(text, "a date and time with a zone, as 2024-02-29T12:00:00Z"))?;
-            Value::Int64(time.as_millisecond())
+            if times == Times::Exact && time.subsec_nanosecond() % 1000 != 0 {
+                return Err(FormatError::record(
+                    "the time has nanoseconds, and its column keeps microseconds; remove its format from the schema, or set \
+                     schemaless.schema.times=micros",
+                ));
+            }
+            Value::Int64(if times == Times::Millis { time.as_millisecond() } else { time.as_microsecond() })
         }
         (SchemaType::Int32, Value::String(text)) if schema.name.as_deref() == Some(logical::DATE) => {
             let date: Date = text.parse().map_err(|_| not(text, "a date, as 2024-02-29"))?;

@@ -1,6 +1,6 @@
 //! Maps a JSON Schema to Connect's model, for JsonSchemaConverter and for `schemaless.schema.file`.
 
-use super::{ENUM, Form, Node, Object, SCALARS, merged::Merged};
+use super::{ENUM, Form, Kind, Node, Object, SCALARS, Times, merged::Merged};
 use crate::{FormatError, Result, limits::Expansion};
 use indexmap::IndexMap;
 use levada_connector_api::{Schema, SchemaType, Value, logical};
@@ -27,7 +27,7 @@ const COPIES_OF_NAME: usize = 2;
 #[derive(Clone, Copy)]
 pub enum Dialect {
     /// For columns: `format` gives dates and timestamps, a property is optional unless required, and a union has one type.
-    SchemaFile,
+    SchemaFile(Times),
     /// As Confluent's converter: annotations and `connect.*` keywords count, and a union is a struct.
     Converter {
         /// `use.optional.for.nonrequired`.
@@ -57,7 +57,7 @@ type Part<'a> = (JsonNode<'a>, JsonNode<'a>);
 
 impl Planner {
     fn is_file(&self) -> bool {
-        matches!(self.dialect, Dialect::SchemaFile)
+        matches!(self.dialect, Dialect::SchemaFile(_))
     }
 
     /// Charges one step that takes `bytes`, and fails once the schema is too deep or too large.
@@ -148,7 +148,7 @@ impl Planner {
                 "object" | "array" if self.is_recursive(&outer) => Node::json(),
                 "object" => self.object(&outer, depth + 1)?,
                 "array" => self.array(&outer, depth + 1)?,
-                _ if self.is_file() => column(name, &outer),
+                _ if self.is_file() => column(name, &outer, matches!(self.dialect, Dialect::SchemaFile(Times::Millis))),
                 _ => scalar(name, &outer),
             };
             if !self.is_file() && !matches!(node.form, Form::Json) {
@@ -269,10 +269,11 @@ fn plain_type(name: &str) -> SchemaType {
 }
 
 /// A scalar of a schema file.
-fn column(name: &str, merged: &Merged) -> Node {
+fn column(name: &str, merged: &Merged, is_in_millis: bool) -> Node {
     let named = |kind, name: &str| Schema { version: Some(1), ..Schema::new(kind).named(name) };
     let schema = match (name, own(merged, "type").and_then(|schema| schema.text("format"))) {
-        ("string", Some("date-time")) => named(SchemaType::Int64, logical::TIMESTAMP),
+        ("string", Some("date-time")) if is_in_millis => named(SchemaType::Int64, logical::TIMESTAMP),
+        ("string", Some("date-time")) => Schema { optional: false, ..Kind::Instant.schema() },
         ("string", Some("date")) => named(SchemaType::Int32, logical::DATE),
         _ => Schema::new(plain_type(name)),
     };

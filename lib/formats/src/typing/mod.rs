@@ -29,7 +29,7 @@ pub use crate::exact_number::{LongNumber, decimal_value, exact_value_of, number_
 pub use census::Census;
 pub use columns::{Column, ColumnType, Columns, EXTRA};
 pub use declared::{is_dictionary, kept_fields, owner_of_odd_cells, with_kept_fields, with_wide_nested_decimals};
-pub use given::Given;
+pub use given::{Given, Times};
 pub use json_schema::{Dialect, plan};
 pub use kind::{INSTANT, Kind, WIDE_SCALE, field_of_second_column, is_flat_row};
 pub use node::{ENUM, Form, Node, ONE_OF, Object, SCALARS};

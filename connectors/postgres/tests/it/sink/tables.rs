@@ -229,9 +229,12 @@ fn plain_json_gets_columns_from_its_values_or_from_a_json_schema() {
     std::fs::write(file.path(), schema).unwrap();
     let given = [&creating[..], &[("schemaless.schema.file", file.path().to_str().unwrap())]].concat();
     let mut sink = server.sink(Class::Confluent, &given);
-    sink.put(&[json(0, r#"{"id": 1, "pay": 2, "at": "2024-02-29T12:00:00Z"}"#)]).unwrap();
-    assert_eq!(columns(&server, "t"), "id bigint !, at timestamp without time zone, pay double precision");
-    assert_eq!(server.sql("SELECT t::text FROM t"), "(1,\"2024-02-29 12:00:00\",2)");
+    sink.put(&[json(0, r#"{"id": 1, "pay": 2, "at": "2024-02-29T12:00:00.123456Z"}"#)]).unwrap();
+    assert_eq!(columns(&server, "t"), "id bigint !, at timestamp with time zone, pay double precision");
+    assert_eq!(
+        server.sql("SELECT (id, at AT TIME ZONE 'UTC', pay)::text FROM t"),
+        "(1,\"2024-02-29 12:00:00.123456\",2)"
+    );
     sink.stop();
 }
 

@@ -11,7 +11,11 @@ pub use read::{Errors, FileCompression, TASKS, settings};
 
 use super::SchemaAffix;
 use levada_connector_api::ConnectorConfig;
-use levada_formats::{DecimalFormat, ParquetCodec, avro::AvroCodec, typing::Given};
+use levada_formats::{
+    DecimalFormat, ParquetCodec,
+    avro::AvroCodec,
+    typing::{Given, Times},
+};
 
 /// What is in the files.
 #[derive(Clone, Debug, ConnectorConfig)]
@@ -252,6 +256,10 @@ pub struct OwnKeys {
     /// handled according to `errors.tolerance`.
     #[config(key = "schemaless.schema.validate", default = "false", importance = "low", group = "Levada")]
     pub validate_schema: bool,
+    /// How much of a `date-time` of `schemaless.schema.file` is kept. `exact` keeps microseconds, and rejects a finer time.
+    /// `micros` and `millis` truncate it.
+    #[config(key = "schemaless.schema.times", default = "exact", importance = "low", group = "Levada")]
+    pub schema_times: Times,
     /// Whether to infer a schema for schemaless values from the records of the topic.
     #[config(key = "schemaless.schema.infer", default = "false", importance = "low", group = "Levada")]
     pub infer: bool,
@@ -262,5 +270,5 @@ pub struct OwnKeys {
 }
 
 fn check_schema(file: &str) -> Result<(), String> {
-    if file.is_empty() { Ok(()) } else { Given::of_file(file).map(drop) }
+    if file.is_empty() { Ok(()) } else { Given::of_file(file, Times::Exact).map(drop) }
 }

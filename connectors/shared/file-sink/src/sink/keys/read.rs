@@ -141,7 +141,7 @@ impl Settings {
         let directory = own.spill_directory.as_ref().filter(|directory| !directory.is_empty());
         self.spill_directory = directory.map_or_else(levada_connector_support::spill_directory, PathBuf::from);
         self.is_ordered = Preset::Changes.is_selected(config) || table::is_selected(config);
-        self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer)
+        self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.schema_times, own.infer)
             .with_preset(plain_json::is_selected(config))
             .validating(own.validate_schema);
         self.widens_integers = own.widens_integers;

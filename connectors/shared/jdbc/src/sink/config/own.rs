@@ -2,7 +2,7 @@
 
 use super::column_types::check as check_types;
 use levada_connector_api::{ConfigEnum, ConnectorConfig};
-use levada_formats::typing::Given;
+use levada_formats::typing::{Given, Times};
 
 /// Whether a crash can duplicate a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
@@ -142,11 +142,15 @@ pub(crate) struct OwnConfig {
     /// handled according to `errors.tolerance`.
     #[config(key = "schemaless.schema.validate", default = "false", importance = "low", group = "Levada")]
     pub validate_schema: bool,
+    /// How much of a `date-time` of `schemaless.schema.file` is kept. `exact` keeps microseconds, and rejects a finer time.
+    /// `micros` and `millis` truncate it.
+    #[config(key = "schemaless.schema.times", default = "exact", importance = "low", group = "Levada")]
+    pub schema_times: Times,
     /// Whether to infer a schema for schemaless values from the records of the topic.
     #[config(key = "schemaless.schema.infer", default = "false", importance = "low", group = "Levada")]
     pub infer: bool,
 }
 
 fn check_schema(file: &str) -> Result<(), String> {
-    if file.is_empty() { Ok(()) } else { Given::of_file(file).map(drop) }
+    if file.is_empty() { Ok(()) } else { Given::of_file(file, Times::Exact).map(drop) }
 }

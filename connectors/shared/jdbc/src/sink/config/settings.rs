@@ -376,7 +376,7 @@ impl Settings {
                 table_timeout: Duration::from_millis(given.own.table_timeout_ms as u64),
                 parallel_tables: given.own.parallel_tables as usize,
             }),
-            typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.infer)
+            typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.schema_times, given.own.infer)
                 .with_preset(matches!(given.own.preset, Preset::Json | Preset::Table))
                 .validating(given.own.validate_schema),
         })
