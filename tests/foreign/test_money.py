@@ -98,6 +98,25 @@ def test_a_sink_writes_ordinary_numbers_as_yen(daemons: Any, yen_server: postgre
     assert problems(worker, "yen", "money_scale") == []
 
 
+def test_a_sink_rejects_yen_within_a_composite_type(daemons: Any, yen_server: postgres.Server) -> None:  # noqa: F811
+    create_prices(yen_server, "yen", YEN)
+    yen_server.sql("CREATE TYPE offer AS (price money); ALTER TABLE t ADD best offer", "yen")
+    yen_server.sql("CREATE DATABASE shop")
+    yen_server.sql("CREATE TABLE t (id int PRIMARY KEY, best text); INSERT INTO t VALUES (1, '(1980)')", "shop")
+
+    worker = connect.Connect(daemons().rest_url)
+    assert worker.create("shop", source(yen_server) | {"database.dbname": "shop"}).status == 201
+    config = warehouse(yen_server, "yen") | {"table.name.format": "t"}
+    assert worker.create("yen", config).status == 201
+
+    eventually(lambda: "off by a power of ten" in worker.get("/v1/connectors/yen/health").text, True, worker)
+    assert yen_server.sql("SELECT count(*) FROM t", "yen") == "0"
+
+    remedy = warehouse(yen_server, f"yen?options=-c%20lc_monetary={YEN}")
+    assert worker.put("/connectors/yen/config", config | remedy | {"table.name.format": "t"}).status == 200
+    eventually(lambda: yen_server.sql("SELECT (best).price::numeric FROM t", "yen"), "1980", worker)
+
+
 def test_a_query_source_reads_yen(daemons: Any, yen_server: postgres.Server) -> None:  # noqa: F811
     create_prices(yen_server, "shop", YEN)
     yen_server.sql("INSERT INTO t VALUES (1, -1980)", "shop")

@@ -4,7 +4,7 @@ use super::{
     config::Settings,
     database::{Connection, Postgres, money_scale},
     encode::{
-        ColumnType, Encode, Form, NUMBERS,
+        ColumnType, Encode, Form, Literal, NUMBERS,
         domain::{Domain, MAX_PRECISION},
     },
     failure::Failure,
@@ -112,7 +112,10 @@ impl Catalog for Postgres {
     async fn load_table(&self, connection: &mut Connection, name: &TableName) -> Result<Option<Table>, Failure> {
         let table = schema::load(&connection.session, name, &self.settings).await?;
         let has_money = table.iter().flat_map(|table| &table.columns).any(|it| scalar(&it.kind).is(&["money"]));
-        if has_money && (self.settings.mirror.is_some() || money::converts_amounts(self)) {
+        let has_nested_money = table.iter().flat_map(|table| &table.columns).any(has_nested_money);
+
+        let converts = (has_money || has_nested_money) && money::converts_amounts(self);
+        if converts || (has_money && self.settings.mirror.is_some()) {
             money_scale(self).await?;
         } else if has_money {
             // Few records need the scale, so a role or a pool that allows only one session must not stop the sink.
@@ -183,6 +186,9 @@ impl Catalog for Postgres {
         let encoding = self.settings.encoding();
         let mut encode = Encode::of(schema, &column.kind, encoding).map_err(Mismatch)?;
 
+        if has_nested_money(column) && money::converts_amounts(self) && money::is_misread(self) {
+            return Err(Mismatch(money::NESTED.to_owned()));
+        }
         if scalar(&column.kind).is(&["money"]) && money::is_misread(self) {
             match self.money_scale.get() {
                 Some(scale) if money::converts_amounts(self) => {
@@ -234,6 +240,11 @@ impl Catalog for Postgres {
 /// The type of a column's values, or of their elements.
 fn scalar(kind: &ColumnType) -> &ColumnType {
     kind.element.as_deref().unwrap_or(kind)
+}
+
+/// Whether a column has amounts within the text of another type, such as a composite one.
+fn has_nested_money(column: &Column) -> bool {
+    !scalar(&column.kind).is(&["money"]) && column.literal.as_ref().is_some_and(Literal::has_money)
 }
 
 /// The columns that `widen.columns` or the inference alters, each with its new type.

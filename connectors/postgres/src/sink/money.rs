@@ -5,6 +5,11 @@ use crate::{datatype::C_MONEY_SCALE, doctor::money_factor, kinds::MONEY_SCALE};
 use levada_connector_api::Diagnostic;
 use levada_connector_jdbc::Loss;
 
+/// Why no record fits a column with amounts that the sink cannot convert.
+pub(super) const NESTED: &str = "the column's type contains money, whose amounts would be off by a power of ten, because the \
+                                 currency of lc_monetary does not have two decimal places; use numeric in that type, or add \
+                                 options=-c%20lc_monetary=LOCALE to the URL";
+
 /// Whether numbers are converted to the currency's decimal places. A mirror's schemas state those of their source instead.
 pub(super) fn converts_amounts(database: &Postgres) -> bool {
     let settings = &database.settings;

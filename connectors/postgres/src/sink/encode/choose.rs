@@ -102,7 +102,7 @@ impl Encode {
             (Self::Array(element, delimiter), Literal::Array(inner)) => {
                 Self::Array(Box::new(element.checking(inner)), delimiter)
             }
-            (scalar, Literal::Scalar(_)) => scalar,
+            (scalar, Literal::Scalar(_) | Literal::Money) => scalar,
             (text, _) => Self::Literal(Box::new(text), literal.clone()),
         }
     }

@@ -1,12 +1,15 @@
 //! Applies the checks against rounding to each value within the text of an array, a composite or a range.
 
 use super::{ColumnType, EncodeError, Exact, exact};
+use crate::datatype::C_MONEY_SCALE;
 use levada_connector_api::{Schema, SchemaType};
 
 /// The parts of a type that could round or truncate a value.
 #[derive(Clone, Debug)]
 pub(in crate::sink) enum Literal {
     Scalar(Exact),
+    /// An amount, which the sink's sessions read with two decimal places.
+    Money,
     Array(Box<Literal>),
     Composite(Vec<Option<Literal>>),
     /// A range or a multirange.
@@ -18,7 +21,18 @@ impl Literal {
     pub(in crate::sink) fn of(kind: &ColumnType) -> Option<Self> {
         match &kind.element {
             Some(element) => Self::of(element).map(Box::new).map(Self::Array),
+            None if kind.is(&["money"]) => Some(Self::Money),
             None => exact::of(&Schema::new(SchemaType::String), kind).map(Self::Scalar),
+        }
+    }
+
+    /// Whether any part is `money`.
+    pub(in crate::sink) fn has_money(&self) -> bool {
+        match self {
+            Self::Scalar(_) => false,
+            Self::Money => true,
+            Self::Array(inner) | Self::Range(inner) => inner.has_money(),
+            Self::Composite(attributes) => attributes.iter().flatten().any(Self::has_money),
         }
     }
 
@@ -27,6 +41,7 @@ impl Literal {
         match self {
             Self::Scalar(rule) if keeps_digits(*rule, text) == Some(true) => Ok(()),
             Self::Scalar(rule) => exact::check(*rule, false, text),
+            Self::Money => exact::check(Exact::Scale(C_MONEY_SCALE.into()), false, text),
             Self::Array(element) => {
                 // The dimensions may precede the first brace.
                 let start = memchr::memchr(b'{', text).unwrap_or(0);
