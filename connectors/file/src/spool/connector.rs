@@ -127,10 +127,11 @@ impl SourceConnector for SpoolDir {
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
         // A renamed or copied file is recognized by its content, so one task must know all files.
         let settings = (self.read_config)(&self.config).ok();
-        let follows_renames = settings.is_some_and(|settings| {
-            settings.directory.is_import && matches!(settings.directory.cleanup, Cleanup::Keep)
+        let compares_files = settings.is_some_and(|settings| {
+            let follows_renames = settings.directory.is_import && matches!(settings.directory.cleanup, Cleanup::Keep);
+            follows_renames || settings.method.withholds_copies(settings.on_doubt)
         });
-        let tasks = if follows_renames { 1 } else { max_tasks.max(1) };
+        let tasks = if compares_files { 1 } else { max_tasks.max(1) };
 
         let config = |task: usize| {
             let mut config = self.config.clone();

@@ -66,7 +66,10 @@ impl SourceConnector for BucketSource {
 
     /// Tasks share the lanes.
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
-        let tasks = max_tasks.max(1);
+        let settings = SourceSettings::read(self.class, &self.config)?;
+        let withholds_copies = settings.import.is_some_and(|method| method.withholds_copies(settings.on_doubt));
+        let tasks = if withholds_copies { 1 } else { max_tasks.max(1) };
+
         let config = |task: usize| {
             let mut config = self.config.clone();
             config.insert(TASKS.to_owned(), tasks.to_string());

@@ -5,7 +5,7 @@ use crate::{
     store::{Bucket, confluent},
 };
 use levada_connector_api::{
-    Config, Header, Headers, Severity, SourceConnector, SourceRecord, Str, Value,
+    Config, ConnectorContext, Header, Headers, Severity, SourceConnector, SourceRecord, Str, Value,
     testkit::{GroupOffsets, Offsets, SourceRun, record},
 };
 use levada_connector_s3::sources;
@@ -442,5 +442,25 @@ fn an_overwritten_object_is_reported_without_the_preset() {
         assert_eq!(bucket.request("PUT", "/a.json", body.as_bytes()).0, 200);
         read(&mut run, 1);
         assert_eq!(kinds(&run), expected.as_slice());
+    }
+}
+
+#[test]
+fn one_task_reads_all_objects_unless_copies_are_sent() {
+    for (key, value, tasks) in [("file.on.copy", "wait", 1), ("file.on.copy", "add", 4), ("file.on.doubt", "import", 4)]
+    {
+        let keys = [
+            ("s3.bucket.name", "b"),
+            ("mode", "GENERIC"),
+            ("topic", "t"),
+            ("format.class", "AutoFormat"),
+            (key, value),
+        ];
+        let config = keys.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+
+        let mut connector = source();
+        connector.start(ConnectorContext::new("test"), config).unwrap();
+
+        assert_eq!(connector.task_configs(4).unwrap().len(), tasks, "{key}={value}");
     }
 }
