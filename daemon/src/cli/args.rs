@@ -370,7 +370,8 @@ pub(super) struct PrepareArgs {
     #[arg(long)]
     pub functions: bool,
 
-    /// Schema whose tables the functions accept; by default those that the include lists name, or else public
+    /// Schema whose tables the functions accept; by default all if the source has no list, else those that its include
+    /// lists name, or public
     #[arg(long, value_name = "NAME", requires = "functions")]
     pub schema: Vec<String>,
 

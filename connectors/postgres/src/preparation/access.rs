@@ -63,6 +63,8 @@ pub(crate) struct Access {
     role: String,
     /// Whether the publication exists, and the role may not alter it.
     pub is_foreign: bool,
+    /// Whether the source publishes tables through installed functions.
+    calls_functions: bool,
     tables: BTreeMap<TableId, TableAccess>,
 }
 
@@ -75,6 +77,7 @@ impl Access {
             publication: config.streaming.publication_name.clone(),
             role: config.connection.user.clone(),
             is_foreign: false,
+            calls_functions: false,
             tables: BTreeMap::new(),
         }
     }
@@ -103,6 +106,7 @@ impl Access {
 
         let is_filtered = config.streaming.publication_mode == PublicationMode::Filtered;
         if let Some(functions) = installation.usable_functions().filter(|_| is_filtered) {
+            access.calls_functions = true;
             let is_accepted = format!("{}.accepts(c.oid::regclass)", installation.schema);
             let is_alterable = format!("pg_has_role({}, c.relowner, 'USAGE')", literal(&functions.part.owner));
             tables = sql.rows(ACTION, &tables_query(&is_accepted, &is_alterable)).await?;
@@ -134,6 +138,20 @@ impl Access {
     /// Whether the functions accept a table, although their owner may not alter it.
     pub(crate) fn is_beyond_functions(&self, table: &TableId) -> bool {
         self.tables.get(table).is_some_and(|table| table.is_accepted && !table.is_alterable)
+    }
+
+    /// Why the functions do not publish a table, as the end of a report. It is empty unless they reject the table.
+    pub(crate) fn functions_caveat(&self, table: &TableId) -> String {
+        let is_accepted = self.tables.get(table).is_none_or(|table| table.is_accepted);
+        if is_accepted || !self.calls_functions {
+            return String::new();
+        }
+
+        let schema = &table.schema;
+        format!(
+            "; the functions of `levada prepare` accept only tables of their schemas that belong to no extension, so for the new \
+             tables of {schema}, run its script again with a further --schema"
+        )
     }
 
     /// Whether the source can add a table to its publication, as far as the catalog shows.

@@ -1,7 +1,7 @@
 //! Assembles the script for a source's configuration. Pure.
 
 use super::{
-    selection::{self, array},
+    selection::{self, Schemas},
     template::{self, render},
 };
 use crate::{
@@ -26,7 +26,8 @@ pub(crate) fn script(stored: &Config, request: &Preparation) -> Result<String> {
     let (role, publication) = (&config.connection.user, &config.streaming.publication_name);
     let database = Some(&config.connection.dbname).filter(|name| !is_placeholder(name));
     let selection = selection(&config, &schemas)?;
-    for text in [role, publication].into_iter().chain(database).chain(&schemas).chain(selection.iter().flatten()) {
+    for text in [role, publication].into_iter().chain(database).chain(schemas.names()).chain(selection.iter().flatten())
+    {
         if text.contains(template::BODY_QUOTE) || text.contains(char::is_control) {
             return Err(ConnectorError::config(format!("{text:?} cannot be written in the script; use another name")));
         }
@@ -42,7 +43,7 @@ pub(crate) fn script(stored: &Config, request: &Preparation) -> Result<String> {
         ("generated", config.enrolls_tables().to_string()),
         ("selection", selection.as_deref().unwrap_or_default().join("\n            AND ")),
         ("schema", schema.clone()),
-        ("schemas", array(&schemas)),
+        ("schemas", schemas.sql()),
         ("is_trusted", template::IS_TRUSTED.to_owned()),
         ("replaces_identities", replaces_identities.to_string()),
     ];
@@ -90,32 +91,32 @@ fn parse(stored: &Config, request: &Preparation) -> Result<SourceConfig> {
 }
 
 /// The schemas whose tables the functions accept. There are none without the functions.
-fn accepted_schemas(config: &SourceConfig, request: &Preparation) -> Result<Vec<String>> {
+fn accepted_schemas(config: &SourceConfig, request: &Preparation) -> Result<Schemas> {
     if !request.functions {
-        return Ok(Vec::new());
+        return Ok(Schemas::Named(Vec::new()));
     }
     if config.streaming.publication_mode != PublicationMode::Filtered {
         return Err(ConnectorError::config(
             "publication.autocreate.mode: the source would not call the functions; set it to filtered",
         ));
     }
-    Ok(if request.schemas.is_empty() { selection::named_schemas(config) } else { request.schemas.clone() })
+    Ok(if request.schemas.is_empty() { Schemas::of(config) } else { Schemas::Named(request.schemas.clone()) })
 }
 
 /// The conditions on the tables that the script publishes itself, if there can be any. Only the source knows which
 /// tables were excluded under a former name (invariant 16), so it gets all that the functions accept.
-fn selection(config: &SourceConfig, schemas: &[String]) -> Result<Option<Vec<String>>> {
+fn selection(config: &SourceConfig, schemas: &Schemas) -> Result<Option<Vec<String>>> {
     let conditions = selection::conditions(config);
-    if schemas.is_empty() {
+    if matches!(schemas, Schemas::Named(names) if names.is_empty()) {
         return conditions.map(Some);
     }
 
     let is_member = "EXISTS (SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e')";
-    let is_left = format!("(schema <> ALL ({}) OR {is_member})", array(schemas));
+    let is_left = format!("(schema <> ALL ({}) OR {is_member})", schemas.sql());
     Ok(conditions.ok().map(|conditions| [conditions, vec![is_left]].concat()))
 }
 
-fn header(config: &SourceConfig, request: &Preparation, schema: &str, schemas: &[String]) -> String {
+fn header(config: &SourceConfig, request: &Preparation, schema: &str, schemas: &Schemas) -> String {
     let (role, publication) = (&config.connection.user, &config.streaming.publication_name);
     let mut lines = vec![
         "Prepares a database for a CDC source of Levada. Run it there as a superuser, or as the administrator of a managed"
@@ -129,11 +130,15 @@ fn header(config: &SourceConfig, request: &Preparation, schema: &str, schemas: &
     ];
 
     if request.functions {
+        let readable = match schemas {
+            Schemas::Named(names) => names.join(", "),
+            Schemas::All => "all, since the source captures all; --schema limits them".to_owned(),
+        };
         lines.extend([
             String::new(),
             format!("It installs functions in the schema {schema}, which run with your privileges. Through them, the"),
             "source publishes tables, sets REPLICA IDENTITY FULL, and grants its role access.".to_owned(),
-            format!("THE ROLE CAN THEN READ ANY TABLE IN THESE SCHEMAS: {}", schemas.join(", ")),
+            format!("THE ROLE CAN THEN READ ANY TABLE IN THESE SCHEMAS: {readable}"),
         ]);
     }
     if request.event_trigger {
@@ -165,7 +170,8 @@ mod tests {
     fn the_header_names_the_schemas_of_the_include_lists() {
         let request = Preparation { functions: true, ..Preparation::default() };
         for (keys, schemas) in [
-            ("", "public"),
+            ("", "all, since the source captures all; --schema limits them"),
+            ("schema.exclude.list=a", "public"),
             ("schema.include.list=b,a,tenant_.*", "a, b"),
             (r"table.include.list=a.t,b\.t.*,c[.]t,(?-i:D\.t),.*\.t", "D, a, b, c"),
         ] {

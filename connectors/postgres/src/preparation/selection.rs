@@ -42,8 +42,44 @@ pub(super) fn conditions(config: &SourceConfig) -> Result<Vec<String>> {
     Ok(conditions)
 }
 
+/// The schemas whose tables the functions accept.
+pub(super) enum Schemas {
+    /// These, or none without the functions.
+    Named(Vec<String>),
+    /// All but those of the server and of a managed service, also future ones.
+    All,
+}
+
+impl Schemas {
+    /// All if the source captures all. An exclude list may be meant to keep the role out of a schema.
+    pub(super) fn of(config: &SourceConfig) -> Self {
+        let includes = config.selection.schema_include.is_some() || config.capture.table_include.is_some();
+        if includes || config.excludes_tables() { Self::Named(named_schemas(config)) } else { Self::All }
+    }
+
+    pub(super) fn names(&self) -> &[String] {
+        match self {
+            Self::Named(names) => names,
+            Self::All => &[],
+        }
+    }
+
+    /// An array that has the name of the schema `n` if that is accepted.
+    pub(super) fn sql(&self) -> String {
+        if let Self::Named(names) = self {
+            return array(names);
+        }
+
+        let excluded: Vec<_> = Provider::schema_conditions("n.nspname").collect();
+        format!(
+            "ARRAY(SELECT n.nspname WHERE NOT (n.nspname ~ '^(pg_|information_schema$)' OR {}))",
+            excluded.join(" OR ")
+        )
+    }
+}
+
 /// The schemas that the include lists name, or else `public`.
-pub(super) fn named_schemas(config: &SourceConfig) -> Vec<String> {
+fn named_schemas(config: &SourceConfig) -> Vec<String> {
     let of_schemas = config.selection.schema_include.as_deref().unwrap_or_default().iter();
     let mut names: Vec<_> = of_schemas.filter_map(|pattern| plain_text(without_flag(pattern))).collect();
 
@@ -64,7 +100,7 @@ pub(super) fn named_schemas(config: &SourceConfig) -> Vec<String> {
 }
 
 /// An array of these strings.
-pub(super) fn array(texts: &[impl AsRef<str>]) -> String {
+fn array(texts: &[impl AsRef<str>]) -> String {
     let literals: Vec<_> = texts.iter().map(|text| literal(text.as_ref())).collect();
     format!("ARRAY[{}]", literals.join(", "))
 }

@@ -288,6 +288,25 @@ fn the_trigger_finds_the_partitions_that_a_statement_does_not_name() {
 
 #[levada_server_test::needs_server]
 #[test]
+fn the_functions_accept_all_schemas_of_a_source_without_lists_or_the_report_names_the_schema() {
+    let server = prepared(Server::start(), "CREATE TABLE t (id int PRIMARY KEY)", true);
+    let without_lists = &KEYS[..3];
+    let mut run = server.preset_source("changes", without_lists, &Offsets::default());
+    run.poll_until(|_| server.last_source_streams());
+
+    server.app("CREATE SCHEMA m; CREATE TABLE m.late (id int PRIMARY KEY)");
+    let names_schema = |text: &str| text.contains("tables of m, run its script again with a further --schema");
+    run.poll_until(|run| run.context.diagnostics().iter().any(|one| names_schema(&one.message)));
+
+    let request = Preparation { functions: true, ..Preparation::default() };
+    server.sql(&MirrorSource.preparation(&server.config(without_lists), &request).unwrap().unwrap());
+    server.app("CREATE SCHEMA newer; CREATE TABLE newer.later (id int PRIMARY KEY)");
+    run.poll_until(|_| server.published() == "late later t");
+    run.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
 fn the_administrator_of_a_managed_service_can_run_the_script() {
     let server = Server::newer(&[]);
     server.sql(

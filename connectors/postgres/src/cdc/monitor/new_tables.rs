@@ -171,11 +171,14 @@ impl NewTables {
                     self.announce(settings, id);
                 }
                 Err(error @ Error::Server { .. }) if is_streamed || error.kind() != ErrorKind::Retriable => {
-                    let mut problem =
-                        Diagnostic::degraded(format!("table {id} is new and its rows are not captured: {error}"));
-                    problem.remedies = access.request(id, Vec::new(), &publishing);
                     let is_denied = error.code() == Some("42501");
-                    let plural = is_denied.then(|| "are new, and the source's role may not publish them".to_owned());
+                    let caveat = if is_denied { access.functions_caveat(id) } else { String::new() };
+
+                    let text = format!("table {id} is new and its rows are not captured: {error}{caveat}");
+                    let mut problem = Diagnostic::degraded(text);
+                    problem.remedies = access.request(id, Vec::new(), &publishing);
+                    let plural =
+                        is_denied.then(|| format!("are new, and the source's role may not publish them{caveat}"));
                     self.reject(settings, *oid, rejected(problem, plural));
                 }
                 Err(error) => return Err(error),

@@ -248,7 +248,8 @@ impl Enrollment {
                     let mut plural = None;
                     if adds && is_denied(&error) {
                         let caveat = doctor::partition_caveat(unwritable.iter().filter(|one| one.oid == oid));
-                        text += caveat;
+                        let caveat = caveat.to_owned() + &access.functions_caveat(id);
+                        text += &caveat;
                         let role = identifier(&settings.config.connection.user);
                         plural = Some(format!("are not captured, because role {role} may not publish them{caveat}"));
                     }
