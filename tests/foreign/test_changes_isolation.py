@@ -93,7 +93,7 @@ def test_a_table_with_hidden_rows_keeps_its_copy_and_is_read_after_the_grant(dae
     eventually(lambda: changes(pipe, "t", "__op")[3:], [("t",), ("r",), ("r",), ("r",)], pipe.worker)
 
 
-def test_a_large_value_of_a_deleted_row_is_null_in_typed_lists(daemons, pg):  # noqa: F811
+def test_a_large_value_of_a_deleted_row_is_a_placeholder_in_typed_lists(daemons, pg):  # noqa: F811
     pg.sql("""CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY, state text, ids uuid[], seen timestamptz[], rates numeric[]);
               INSERT INTO copy.t SELECT 1, 'new', array_agg(gen_random_uuid()), array_agg(to_timestamp(random() * 1e9)),
                 array_agg(round(random()::numeric, 15)) FROM generate_series(1, 900);
@@ -107,6 +107,8 @@ def test_a_large_value_of_a_deleted_row_is_null_in_typed_lists(daemons, pg):  # 
 
     pipe.expect("t", "id", [(2,)])
     assert verdicts(verify(pipe.daemon, EQUAL, sink="history")) == {"t": "equal"}
+    lengths = "len(ids), len(seen), len(rates)"
+    assert changes(pipe, "t", f"__op, {lengths}")[2] == ("u", 28, 28, 28)
 
 
 def test_names_that_a_topic_cannot_distinguish_keep_their_own_folders(daemons, database):  # noqa: F811

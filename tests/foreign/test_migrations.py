@@ -161,7 +161,7 @@ def test_without_a_keyed_sink_changes_are_findings_and_other_consumers_are_named
     assert (plan["consumer_groups"], [(table["table"], table["other_sinks"]) for table in plan["tables"]]) == (["billing"], [("public.renamed", ["log"])])
     assert "sink log receives them too, and cannot be repaired" in resync(pipe, 0, "public.renamed")
     levada.wait_for(lambda: pipe.target("SELECT count(*) FROM renamed") == "10", 60, "the rows arrive again")
-    assert "needs a key" in resync(pipe, 1, "keyless")
+    assert "would be duplicated" in resync(pipe, 2, "keyless")
     resync(pipe, 0, "dropped", "--dismiss")
     pipe.node.restart()
     pipe.rest.wait_for_states("source", "RUNNING", "RUNNING")

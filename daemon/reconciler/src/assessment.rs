@@ -115,11 +115,11 @@ fn last_revision<'a>(changes: impl Iterator<Item = &'a Change>) -> Option<Revisi
 
 /// Whether the source's rows are certainly the right ones after a change, and still fit the copy's key and types.
 fn is_followed(change: &Change) -> bool {
-    use ChangeSubject::{AddedColumn, CapturedColumn, Converted, RelabelledColumn, Rewritten, SkippedTruncation};
+    use ChangeSubject::{AddedColumn, CapturedColumn, Converted, New, RelabelledColumn, Rewritten, SkippedTruncation};
 
     let has_known_cause = matches!(
         change.subject,
-        SkippedTruncation | Rewritten | Converted | AddedColumn(_) | CapturedColumn(_) | RelabelledColumn(_)
+        New | SkippedTruncation | Rewritten | Converted | AddedColumn(_) | CapturedColumn(_) | RelabelledColumn(_)
     );
     let keeps_keys = !change.removes_rows || change.subject == SkippedTruncation;
 

@@ -8,7 +8,7 @@ use crate::{
     hazard::{self, Hazard},
     log_plan::LogPlan,
     pipeline::Pipeline,
-    rejection::{Interruption, InvalidRequest},
+    rejection::{Interruption, InvalidRequest, KEYLESS},
     schedule::Batch,
     survey::Survey,
 };
@@ -150,6 +150,8 @@ pub(crate) struct Plan {
     pub tables: Vec<ResyncTable>,
     pub topics: BTreeSet<String>,
     pub repairs: Vec<Repair>,
+    /// The tables without a key whose rows would only be added to those of their copies, so that they are not read.
+    pub irreplaceable: Vec<String>,
     /// The limits of a user's request. `None` for an automatic run.
     pub confirmation: Option<Confirmation>,
     /// See [`ResyncRequest::cautious`].
@@ -172,6 +174,9 @@ impl Plan {
             plan.add(&consumers, record, request.max_deletes)?;
         }
 
+        if let Some(table) = plan.irreplaceable.first().filter(|_| plan.irreplaceable.len() == plan.records.len()) {
+            return Err(InvalidRequest::Keyless(pipeline.name().to_owned(), table.clone()));
+        }
         if request.cautious && !request.dry_run {
             plan.tables.iter().try_for_each(|table| check_cautious(table, request.max_deletes))?;
         }
@@ -190,6 +195,15 @@ impl Plan {
         let hazard = Hazard::of(pipeline, &facts);
         let limits_logs = hazard::limits_logs(pipeline, &facts);
         let stopped_repair = StoppedRepair::of(&facts);
+
+        let truncates = facts.is_mirror || pipeline.source.connector.rows.truncates_before_snapshot;
+        if record.is_keyless && !truncates && facts.logs.is_empty() {
+            let table = record.table.clone();
+            self.irreplaceable.push(table.clone());
+            self.records.push(record.clone());
+            self.tables.push(ResyncTable { table, reason: Some(KEYLESS.to_owned()), ..ResyncTable::default() });
+            return Ok(());
+        }
 
         // One limit holds for the plan, the reload and the repairs (invariant 15).
         let limit = DeleteLimit::new(max_deletes, has_lost_rows);

@@ -7,6 +7,11 @@ use levada_table_sync::resync_remedy;
 /// The resynchronizations of one worker at a time (invariant 9).
 pub(crate) const MAX_RUNS: usize = 4;
 
+/// Why a table without a key is not read, and the remedy.
+pub(crate) const KEYLESS: &str = "it has no key, and its source sends no truncation, so its rows would be duplicated; set \
+                                  snapshot.new.tables=reload and skipped.operations=none on the source, and \
+                                  truncate.enabled=true on an SQL sink";
+
 /// A request that is wrong as it is.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidRequest {
@@ -35,6 +40,9 @@ pub enum InvalidRequest {
         remedies = instead_of_emptying(.0, .1, .2)
     )]
     EmptiesCopy(String, String, String),
+    /// The source, and a table whose rows would only be added to those of its copies.
+    #[error("Connector {0} cannot resynchronize table {1}: {KEYLESS}")]
+    Keyless(String, String),
     /// The source, a table, a change log, and the requested limit, which the table's truncation there would ignore.
     #[error(
         "Connector {0} truncates {1} in sink {2} before it sends the rows again, so --max-deletes cannot limit what \

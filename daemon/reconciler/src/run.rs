@@ -13,7 +13,7 @@ use crate::{
     pipeline::{Halt, Pipeline},
     plan::{Plan, Repair, ResyncSink, RunPhase, RunReport},
     refilling,
-    rejection::Interruption,
+    rejection::{Interruption, KEYLESS},
     report::Report,
     resumption,
     signal::{Receipt, ResyncSignal},
@@ -75,6 +75,8 @@ pub(crate) struct Run {
     /// What an automatic run sends to change logs.
     log_repair: Option<LogRepair>,
     repairs: VecDeque<Repair>,
+    /// See [`Plan::irreplaceable`].
+    irreplaceable: Vec<String>,
     /// The tables that some consumer still has wrong.
     unfinished: BTreeSet<String>,
 }
@@ -100,6 +102,7 @@ impl Run {
             is_cautious: plan.is_cautious,
             log_repair,
             repairs: plan.repairs.into(),
+            irreplaceable: plan.irreplaceable,
             unfinished: BTreeSet::new(),
         }
     }
@@ -226,7 +229,8 @@ impl Run {
 
     fn signal(&self, turn: &Turn<'_>) -> String {
         let pipeline = turn.pipeline;
-        let mut signal = ResyncSignal::new(self.records.iter().map(|record| &record.table));
+        let tables = self.records.iter().map(|record| &record.table);
+        let mut signal = ResyncSignal::new(tables.filter(|table| !self.irreplaceable.contains(table)));
 
         if let Some(confirmation) = &self.confirmation {
             confirmation.attach(&mut signal.data);
@@ -323,6 +327,10 @@ impl Run {
     }
 
     fn rows_sent(&mut self, turn: &mut Turn<'_>, Receipt { unread, causes, .. }: &Receipt) -> Stage {
+        let unread = &[&unread[..], &self.irreplaceable].concat();
+        let mut causes = causes.clone();
+        causes.extend(self.irreplaceable.iter().map(|table| (table.clone(), KEYLESS.to_owned())));
+
         let reason = |table: &str| causes.get(table).map_or(UNREAD, String::as_str);
         for table in self.report.tables.iter_mut().filter(|table| unread.contains(&table.table)) {
             table.reason = Some(reason(&table.table).to_owned());

@@ -23,9 +23,21 @@ const IS_EVALUABLE: &str = "g.adbin::text !~ ':varattno -|COERCETODOMAIN ' \
     WHERE regexp_replace(o.adbin::text, '(attno|attnosyn|location|list_start|list_end) -?[0-9]+', '', 'g') \
     <> regexp_replace(g.adbin::text, '(attno|attnosyn|location|list_start|list_end) -?[0-9]+', '', 'g'))";
 
+/// The distance up to which two transaction ids are compared, because they wrap around.
+const RECENT_XIDS: u32 = 1 << 30;
+
 /// The numbers of the columns that the expression `g` reads, as an array.
 const INPUTS: &str =
     "ARRAY(SELECT DISTINCT m[1]::int FROM regexp_matches(g.adbin::text, ':varattno (-?[0-9]+)', 'g') m ORDER BY 1)";
+
+/// The transaction that has written the expression `g`, if that has happened after the table's creation and within
+/// [`RECENT_XIDS`]. The row of the system column `ctid` is as old as the table.
+fn added_by() -> String {
+    format!(
+        "CASE WHEN age(g.xmin) BETWEEN 0 AND {RECENT_XIDS} AND NOT g.xmin = \
+         (SELECT xmin FROM pg_attribute WHERE attrelid = g.adrelid AND attnum = -1) THEN g.xmin::text::int8 END"
+    )
+}
 
 /// How a generated column gets its values.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
@@ -36,13 +48,23 @@ pub(crate) struct Generation {
     pub version: i32,
     /// Whether the source's role may evaluate the expression.
     pub is_evaluable: bool,
+    /// The transaction that has given an existing table this expression.
+    added_by: Option<u32>,
+}
+
+impl Generation {
+    /// Whether the transaction `xid` is older than the expression, so that its rows had another one or none.
+    pub(crate) fn is_newer_than(&self, xid: u32) -> bool {
+        self.added_by.is_some_and(|added_by| (1..RECENT_XIDS).contains(&added_by.wrapping_sub(xid)))
+    }
 }
 
 /// The [`Generation`] of the column `a` as JSON, or null for an ordinary column.
 pub(super) fn generation() -> String {
     format!(
         "CASE WHEN a.attgenerated <> '' THEN (SELECT json_build_object('inputs', {INPUTS}, 'version', hashtext(g.adbin::text), \
-         'is_evaluable', {IS_EVALUABLE}) FROM pg_attrdef g WHERE g.adrelid = a.attrelid AND g.adnum = a.attnum) END"
+         'is_evaluable', {IS_EVALUABLE}, 'added_by', {}) FROM pg_attrdef g WHERE g.adrelid = a.attrelid AND g.adnum = a.attnum) END",
+        added_by()
     )
 }
 

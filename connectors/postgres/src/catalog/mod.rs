@@ -22,7 +22,7 @@ pub(crate) use children::{Child, children};
 pub(crate) use datatypes::{load_labels, load_types};
 pub(crate) use declared::{DECLARED_TYPE, default_collation, money_scale, partition_key};
 pub(crate) use files::{Horizon, probe_files};
-pub(crate) use generated::{ExpressionId, expression};
+pub(crate) use generated::{ExpressionId, Generation, expression};
 pub(crate) use holder::Holder;
 pub(crate) use identification::{Identification, identifications};
 pub(crate) use identities::{

@@ -46,6 +46,8 @@ pub(crate) struct TableChanges {
     is_outdated: AtomicBool,
     /// The revisions of the histories that the runtime has taken but not committed, by table.
     uncommitted: Mutex<HashMap<String, Revision>>,
+    /// The OIDs of the tables that the source has given `REPLICA IDENTITY FULL`. A new one has no history until it is scanned.
+    raised: Mutex<BTreeSet<u64>>,
 }
 
 /// What scans share.
@@ -107,6 +109,7 @@ impl TableChanges {
         Ok(Self {
             config: config.clone(),
             raw: raw.clone(),
+            raised: Mutex::new(histories.raised_identities()),
             histories: Mutex::new(histories),
             scanner: tokio::sync::Mutex::new(scanner),
             is_outdated: AtomicBool::new(false),
@@ -133,6 +136,22 @@ impl TableChanges {
     /// See [`Histories::note_divergence`].
     pub(crate) fn note_divergence(&self) {
         self.histories().note_divergence();
+    }
+
+    /// The OIDs of the tables that the source has given `REPLICA IDENTITY FULL`.
+    pub(crate) fn raised_identities(&self) -> BTreeSet<u64> {
+        self.raised.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Adds a table to those, or removes it.
+    pub(crate) fn set_raised_identity(&self, oid: u64, is_raised: bool) {
+        let mut raised = self.raised.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_raised {
+            raised.insert(oid);
+        } else {
+            raised.remove(&oid);
+        }
+        self.histories().mark_raised_identities(&raised);
     }
 
     /// Records what the stream has shown about a table.
@@ -238,6 +257,9 @@ impl TableChanges {
         self.histories().begin_scan();
         scanner.has_observed = false;
         let outcome = Box::pin(self.observe(&mut scanner, sql, version)).await;
+        let raised = self.raised_identities();
+        self.histories().mark_raised_identities(&raised);
+
         let pause = scanner.pacer.pause_after(started.elapsed(), PAUSE_FACTOR);
         scanner.paused_until = Some(Instant::now() + pause);
         let problem = match outcome {

@@ -83,7 +83,7 @@ pub(crate) struct StreamingConfig {
     #[config(key = "replica.identity.autoset.values", check = check_identities, group = "Streaming")]
     pub replica_identity: Option<PatternList>,
     /// Whether a source that publishes its tables one by one sets `REPLICA IDENTITY FULL` on those that its role owns and that
-    /// have no key. That takes a short exclusive lock. A mirror always does so. Specific to Levada.
+    /// have no key, until they get one. That takes a short exclusive lock. A mirror always sets it. Specific to Levada.
     #[config(key = "replica.identity.autoset.keyless", default = "true", group = "Streaming")]
     pub identifies_keyless: bool,
     /// Whether the LSN of the stored offset is confirmed to the replication slot: `connector` and

@@ -59,6 +59,23 @@ impl Codec {
         }
     }
 
+    /// Gives an array of floats or of decimals without a scale the placeholder too. A change log keeps no header that
+    /// would distinguish its null from a real one.
+    pub(crate) fn fill_placeholder(&mut self, placeholder: &Placeholder) {
+        let Some(element) = self.schema.value_schema.as_ref().filter(|_| self.placeholder.is_null()) else { return };
+        let is_decimal = matches!(&self.decode, Decode::Array(item, _) if matches!(**item, Decode::VariableDecimal(_)));
+
+        let item = |byte: &u8| match element.kind {
+            SchemaType::Float32 => Some(Value::Float32(f32::from(*byte as i8))),
+            SchemaType::Float64 => Some(Value::Float64(f64::from(*byte as i8))),
+            _ if is_decimal => {
+                Some(Value::structure(Arc::clone(element), vec![Value::Int32(0), Value::Bytes(vec![*byte].into())]))
+            }
+            _ => None,
+        };
+        self.placeholder = placeholder.bytes.iter().map(item).collect::<Option<_>>().map_or(Value::Null, Value::Array);
+    }
+
     /// Debezium's representation.
     pub(super) fn of_debezium(
         config: &TypesConfig,

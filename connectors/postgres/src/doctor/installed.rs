@@ -151,8 +151,8 @@ async fn beyond_owner(
     Ok(Some(finding))
 }
 
-/// The captured tables and partitions that have `REPLICA IDENTITY FULL` beside a key. Neither the trigger nor the
-/// source lowers the identity when a key returns in a later transaction, because the catalog does not show who has raised it.
+/// The captured tables and partitions that have `REPLICA IDENTITY FULL` beside a key. The trigger does not lower the
+/// identity when a key returns in a later transaction, because the catalog does not show who has raised it.
 async fn needless_full(sql: &Sql, config: &SourceConfig, facts: &Facts, filters: &Filters) -> Result<Option<Finding>> {
     let query = "SELECT n.nspname, c.relname, c.oid, coalesce(rn.nspname, n.nspname), coalesce(r.relname, c.relname) \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \

@@ -33,6 +33,8 @@ const TEXT_TYPES: [&str; 5] = ["text", "varchar", "bpchar", "name", "citext"];
 pub(crate) struct Builder {
     pub(super) types_config: TypesConfig,
     pub(super) placeholder: Placeholder,
+    /// Whether the source has `preset=changes`.
+    is_change_log: bool,
     filters: Filters,
     reads_children: bool,
     /// The newest partitions of the mirrored tables, by OID.
@@ -70,6 +72,7 @@ impl Builder {
         types_config: TypesConfig,
         filters: Filters,
         reads_children: bool,
+        is_change_log: bool,
         naming: Naming,
         source_schema: Arc<Schema>,
         transaction_schema: Arc<Schema>,
@@ -78,6 +81,7 @@ impl Builder {
         Self {
             types_config,
             placeholder,
+            is_change_log,
             filters,
             reads_children,
             partitions: HashMap::new(),
@@ -316,6 +320,9 @@ impl Builder {
         // A missing value of a NOT NULL column is never replaced with null, even if `make_addable` has made its field
         // optional. The row of a delete event must still fit a sink's NOT NULL column.
         let absent = missing(&Schema { optional: !is_required, ..field.clone() });
+        if self.is_change_log {
+            codec.fill_placeholder(&self.placeholder);
+        }
         let may_fall_back =
             (!in_key || self.types_config.keys_fall_back) && mask.is_none() && destination != Destination::Mirror;
         let fallback = if may_fall_back { codec.with_fallback(&self.types_config, &self.placeholder) } else { None };

@@ -1,7 +1,7 @@
 //! The generated columns that the stream lacks, and the cells from which their values follow.
 
 use crate::{
-    catalog::{CatalogColumn, ExpressionId, TableInfo},
+    catalog::{CatalogColumn, ExpressionId, Generation, TableInfo},
     pgoutput::Relation,
 };
 
@@ -16,6 +16,7 @@ pub(crate) struct Generated {
     pub formula: Option<Formula>,
     /// Whether its value can be read from the table, by the row's key.
     pub is_readable: bool,
+    generation: Option<Generation>,
 }
 
 /// An expression that the server can evaluate.
@@ -42,11 +43,17 @@ impl Generated {
         let places = generation.and_then(|generation| generation.inputs.iter().map(place).collect::<Option<Vec<_>>>());
 
         let Some((generation, places)) = generation.zip(places) else {
-            return Self { field, places: (0..relation.columns.len()).collect(), formula: None, is_readable };
+            let places = (0..relation.columns.len()).collect();
+            return Self { field, places, formula: None, is_readable, generation: generation.cloned() };
         };
 
         let id = ExpressionId { table: info.oid, column: column.number, version: generation.version };
         let formula = generation.is_evaluable.then(|| Formula { id, inputs: generation.inputs.clone() });
-        Self { field, places, formula, is_readable }
+        Self { field, places, formula, is_readable, generation: Some(generation.clone()) }
+    }
+
+    /// Whether the rows of the transaction `xid` had another expression, which the catalog no longer has, or none.
+    pub(crate) fn is_newer_than(&self, xid: u32) -> bool {
+        self.generation.as_ref().is_some_and(|generation| generation.is_newer_than(xid))
     }
 }

@@ -33,7 +33,9 @@ fn values_are_complete_and_only_captured_tables_are_published() {
          ALTER TABLE t ALTER big SET STORAGE EXTERNAL; INSERT INTO t VALUES (1, 'new', repeat('x', 9000), 2, 3);
          CREATE TABLE other (v int)",
     );
-    let mut run = server.preset_source("changes", &[("table.include.list", "public.(t|bag)")], &Offsets::default());
+    let selection = [("table.include.list", "public.(t|bag)")];
+    let offsets = Offsets::default();
+    let mut run = server.preset_source("changes", &selection, &offsets);
     assert_eq!(events(&mut run, 1), ["t r 1"]);
     server.app("UPDATE t SET status = NULL; DELETE FROM other");
     let after = &json(&run.take(1).unwrap()[0].value)["after"];
@@ -52,7 +54,17 @@ fn values_are_complete_and_only_captured_tables_are_published() {
     assert_eq!(events(&mut run, 1), ["bag u 2"]);
     assert_eq!(server.sql("SELECT relreplident FROM pg_class WHERE relname = 'other'"), "d");
 
+    // Even after a restart, the source takes its own change back, but not a user's.
+    let is_full = || server.sql("SELECT relreplident FROM pg_class WHERE relname = 'bag'") == "f";
+    run.commit().unwrap();
+    run.stop();
     server.app("ALTER TABLE bag ADD PRIMARY KEY (id)");
+    let mut run = server.preset_source("changes", &selection, &offsets);
+    run.poll_until(|_| !is_full());
+
+    server.app("ALTER TABLE bag REPLICA IDENTITY FULL; CREATE TABLE t (id int PRIMARY KEY)");
+    run.poll_until(|_| server.published() == "bag t");
+    assert!(is_full());
     let keys = [("publication.autocreate.mode", "filtered"), ("publication.name", "levada_changes_p")];
     let found = crate::doctor::advice(&server, &keys);
     assert!(found.iter().any(|(_, text)| text.contains(r#""bag" REPLICA IDENTITY DEFAULT"#)), "{found:?}");

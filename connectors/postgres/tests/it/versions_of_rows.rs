@@ -65,6 +65,28 @@ fn generated_values_are_computed_from_each_event() {
 
 #[levada_server_test::needs_server]
 #[test]
+fn an_event_in_a_backlog_gets_no_value_of_a_later_expression() {
+    let server = Server::start();
+    server.sql("CREATE TABLE t (id int PRIMARY KEY, n int, g int GENERATED ALWAYS AS (n * 10) STORED)");
+    let offsets = Offsets::default();
+    let mut run = server.source(&KEYS, &offsets);
+    wait_for_slot(&server, &mut run);
+    server.sql("INSERT INTO t VALUES (1, 1)");
+    assert_eq!(rows(&mut run, 1, "after", &["g"]), json!([[10]]));
+    run.commit().unwrap();
+    run.stop();
+
+    server.sql("UPDATE t SET n = 2");
+    server.sql("ALTER TABLE t DROP g, ADD g int GENERATED ALWAYS AS (n * 100) STORED");
+    server.sql("UPDATE t SET n = 3");
+
+    let mut run = server.source(&KEYS, &offsets);
+    assert_eq!(rows(&mut run, 2, "after", &["n", "g"]), json!([[2, null], [3, 300]]));
+    run.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
 fn a_large_value_is_sent_only_with_the_changes_that_had_it() {
     let server = Server::start();
     server.sql(

@@ -231,6 +231,8 @@ pub enum Unlogged {
     Skipped,
     /// A read whose place in the log is not proven, so that changes may be missing or repeated.
     InexactRead,
+    /// A generated column has got its expression after a change that is sent only now, and so lacks its value.
+    Regenerated,
 }
 
 impl Unlogged {
@@ -273,6 +275,10 @@ impl Unlogged {
                     ChangeSubject::InexactRead,
                     "it may have changed while its read began",
                 );
+            }
+            Self::Regenerated => {
+                let text = "some of its events lack a generated value, because they are older than its expression";
+                return Change::new(Certainty::Likely, ChangeSubject::Converted, text);
             }
             Self::Skipped => Change::new(
                 Certainty::Likely,

@@ -2,6 +2,7 @@
 
 mod contents;
 mod events;
+mod raised_identities;
 mod restores;
 
 use crate::change::ChangeSubject;
@@ -158,6 +159,9 @@ pub struct History {
     /// See [`Histories::note_recoveries`].
     #[serde(skip_serializing_if = "is_default")]
     pub recoveries: u16,
+    /// See [`Histories::mark_raised_identities`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_raised_identity: bool,
 }
 
 impl History {

@@ -37,6 +37,8 @@ pub struct TableRecord {
     pub reloads: u32,
     /// Whether a key is known to identify its rows.
     pub has_key: bool,
+    /// Whether it is known to have none.
+    pub is_keyless: bool,
     /// See [`History::has_exposed_rows`].
     pub has_exposed_rows: bool,
     /// Whether its change logs keep the rows of dropped partitions as an archive.
@@ -76,6 +78,7 @@ impl TableRecord {
         let history = History::deserialize(offset).ok()?;
         let migrated = (history.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
         let has_key = history.has_key();
+        let is_keyless = !has_key && history.identity.is_some();
         let has_exposed_rows = history.has_exposed_rows;
         let revision = history.revision();
         let is_read_with_children = history.identity.as_ref().is_some_and(|table| table.has_inherited_rows());
@@ -98,6 +101,7 @@ impl TableRecord {
             added_columns: written.added.into_schemas(),
             reloads: written.reloads,
             has_key,
+            is_keyless,
             has_exposed_rows,
             has_archive,
             inherited_at,

@@ -132,13 +132,18 @@ fn with_large_values(changes: &str, key: &str, values: &[String]) -> String {
 
 /// The statement that defines how [`Keyed`] recognizes a placeholder, as text, as a JSON string, or in a list.
 pub(super) fn placeholder_macro() -> String {
-    let numbers = PLACEHOLDER.bytes().map(|byte| byte.to_string()).collect::<Vec<_>>().join(", ");
+    let list = |item: fn(u8) -> String| PLACEHOLDER.bytes().map(item).collect::<Vec<_>>().join(", ");
+    let numbers = list(|byte| byte.to_string());
+    let floats = list(|byte| format!("{byte}.0"));
+    let nulls = list(|_| "NULL".to_owned());
 
     format!(
         "CREATE OR REPLACE MACRO levada_is_placeholder(value) AS CASE
   WHEN typeof(value) IN ('VARCHAR', 'BLOB') THEN value::varchar = '{PLACEHOLDER}'
   WHEN typeof(value) = 'JSON' OR typeof(value) LIKE '%[]'
-    THEN value::varchar IN ('\"{PLACEHOLDER}\"', '[{PLACEHOLDER}]', '[{numbers}]') END;
+    THEN value::varchar IN ('\"{PLACEHOLDER}\"', '[{PLACEHOLDER}]', '[{numbers}]',
+      '[{floats}]',
+      '[{nulls}]') END;
 "
     )
 }

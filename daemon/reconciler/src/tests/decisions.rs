@@ -325,6 +325,37 @@ fn a_copy_that_keeps_its_rows_during_a_refill_needs_no_lifted_limit() {
 }
 
 #[test]
+fn a_table_without_a_key_is_read_only_after_a_truncation() {
+    let mut pipeline = World::new(0, Preset::None).pipeline();
+    pipeline.records_mut()[0].has_key = false;
+    pipeline.records_mut()[0].is_keyless = true;
+    let named = ResyncRequest { tables: vec!["a".to_owned()], ..ResyncRequest::default() };
+
+    let rejection = Reconciler::new(0, true).request(&pipeline, &named, SECOND).err().unwrap();
+    assert!(rejection.to_string().contains("would be duplicated"), "{rejection}");
+
+    // The other tables of a request are read.
+    let mut reconciler = Reconciler::new(0, true);
+    reconciler.request(&pipeline, &ResyncRequest { all: true, ..ResyncRequest::default() }, SECOND).unwrap();
+    let commands: Vec<_> = (2..5).flat_map(|time| reconciler.step(&pipeline, &[], time * SECOND)).collect();
+    let signal = commands.iter().find_map(|command| match command {
+        Command::Signal { text, .. } => Some(text),
+        _ => None,
+    });
+    assert!(signal.unwrap().contains(r#""b""#), "{signal:?}");
+    assert!(!signal.unwrap().contains(r#""a""#), "{signal:?}");
+
+    pipeline.source.connector.rows.truncates_before_snapshot = true;
+    assert!(Reconciler::new(0, true).request(&pipeline, &named, SECOND).is_ok());
+}
+
+#[test]
+fn a_keyed_copy_gets_the_rows_that_a_new_table_had_before_its_capture() {
+    let pipeline = differing(Change::new(Certainty::Likely, ChangeSubject::New, "it had rows"));
+    assert_eq!(repair_limit(&pipeline, None), Some(0));
+}
+
+#[test]
 fn a_cautious_request_accepts_no_hazard_and_keeps_to_the_limit() {
     type Edit = fn(&mut Pipeline);
     let hold: Edit = |pipeline| pipeline.records_mut()[0].changes[0].needs_confirmation = true;

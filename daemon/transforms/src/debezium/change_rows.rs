@@ -149,15 +149,34 @@ impl Layout {
         Some(row)
     }
 
-    /// Replaces the placeholder in the typed lists by null. It is no value of their types, so a target would reject the row,
-    /// or store invented dates and numbers.
-    fn clear_placeholders<B: Builder>(&self, builder: &mut B, row: &mut B::Value, placeholder: &Placeholder) {
+    /// Replaces each item of a placeholder in the typed lists by null. It is no value of their types, so a target would reject
+    /// the row, or store invented dates and numbers. A null in place of the whole list would look like a real one.
+    fn blank_placeholders<B: Builder>(
+        &self,
+        builder: &mut B,
+        row: &mut B::Value,
+        placeholder: &Placeholder,
+    ) -> Option<()> {
         for column in &self.typed_lists {
-            let ValueRef::Struct(fields) = builder.view(row) else { return };
-            if matches!(fields.get(*column), Some(ValueRef::Array(items)) if placeholder.is_list(items)) {
-                builder.take_field(row, *column);
+            let ValueRef::Struct(fields) = builder.view(row) else { return None };
+            if !matches!(fields.get(*column), Some(ValueRef::Array(items)) if placeholder.is_list(items)) {
+                continue;
             }
+
+            let schema = Arc::clone(fields.schema());
+            let may_have_nulls = schema.fields.get(*column)?.schema.value_schema.as_ref()?.optional;
+            let blank =
+                if may_have_nulls { Value::Array(vec![Value::Null; placeholder.bytes.len()]) } else { Value::Null };
+            let mut blank = builder.pack(blank);
+
+            let mut fields = builder.begin_struct(schema.fields.len());
+            for index in 0..schema.fields.len() {
+                let value = if index == *column { mem::take(&mut blank) } else { builder.take_field(row, index)? };
+                builder.set_field(&mut fields, index, value);
+            }
+            *row = builder.end_struct(fields, &schema);
         }
+        Some(())
     }
 }
 
@@ -253,7 +272,7 @@ impl ChangeRows {
         let schema = layout.rows[variant].as_ref();
         let row = schema.and_then(|schema| layout.take_row(builder, event, schema, offset, has_old_row));
         let mut row = row.ok_or_else(not_an_event)?;
-        layout.clear_placeholders(builder, &mut row, &self.placeholder);
+        layout.blank_placeholders(builder, &mut row, &self.placeholder).ok_or_else(not_an_event)?;
         Ok(Some(row))
     }
 }
@@ -448,15 +467,15 @@ mod tests {
     }
 
     #[test]
-    fn a_placeholder_is_null_where_the_type_cannot_hold_it() {
-        let list =
-            |field, name: Json| json!({"field": field, "type": "array", "items": {"type": "string", "name": name}});
+    fn a_placeholder_is_a_list_of_nulls_where_the_type_cannot_hold_it() {
+        let list = |field, name: Json| json!({"field": field, "type": "array", "items": {"type": "string", "name": name, "optional": true}});
         let columns = json!([list("ids", json!("io.debezium.data.Uuid")), list("tags", Json::Null)]);
         let unsent = json!(["__debezium_unavailable_value"]);
 
         let found = row(&event(&columns, json!({"op": "u", "after": {"ids": unsent, "tags": unsent}})), 0);
 
-        assert!(found.unwrap().unwrap().starts_with(r#"{"ids":null,"tags":["__debezium_unavailable_value"],"#));
+        let expected = format!(r#"{{"ids":{},"tags":{unsent},"#, json!(vec![Json::Null; 28]));
+        assert!(found.unwrap().unwrap().starts_with(&expected));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::{
     error::{Error, Result},
     event::{Batch, field_list},
     pgoutput::Tuple,
-    table::{DecodedRow, Table, fitted_to_generated},
+    table::{DecodedRow, Generated, Table, fitted_to_generated},
 };
 use levada_connector_api::{Bytes, ErrorKind, Headers, Value};
 use levada_table_sync::{StreamEvent, Unlogged, consistency::RESELECTED_HEADER, format::Reload};
@@ -173,6 +173,11 @@ impl IncompleteRows {
         // `skipped.operations` may have dropped the events.
         let Some(last) = records.clone().next_back() else { return event };
 
+        // Such a value stays unavailable, and a comparison corrects the current rows.
+        if table.generated.iter().any(|column| self.predates(column)) {
+            event = Some(StreamEvent::Unlogged(Unlogged::Regenerated));
+        }
+
         let before = old.filter(|_| table.has_whole_old_rows()).map(|old| (records.start, Image::Before, old));
         for (record, image, cells) in before.into_iter().chain(new.map(|new| (last, Image::After, new))) {
             let uncomputed = self.add_formulas(table, (record, image, change), cells, old);
@@ -189,6 +194,11 @@ impl IncompleteRows {
         event
     }
 
+    /// Whether the open transaction is older than the expression of a column.
+    fn predates(&self, column: &Generated) -> bool {
+        self.open.is_some_and(|(xid, _)| column.is_newer_than(xid))
+    }
+
     /// Registers the generated fields that the server can compute from these `cells`, and returns the others.
     fn add_formulas(
         &mut self,
@@ -202,7 +212,7 @@ impl IncompleteRows {
 
         let mut fields = Vec::new();
         let mut uncomputed = Vec::new();
-        for column in &table.generated {
+        for column in table.generated.iter().filter(|column| !self.predates(column)) {
             let is_usable = column.formula.is_some() && !(has_failed && column.is_readable);
             let list = if is_usable && column.places.iter().all(is_known) { &mut fields } else { &mut uncomputed };
             list.push(column.field);

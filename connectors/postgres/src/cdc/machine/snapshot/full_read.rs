@@ -2,7 +2,7 @@
 //!
 //! Offsets follow finished ranges, so that an interrupted read resumes with the others. The second attempt sees a later
 //! state of the table than the first. The stream delivers every change since the first attempt began, so each row's last
-//! event is still its final state. A table without a key is reported instead: the rows of its unfinished ranges come twice, and
+//! event is still its final state. A table without a key is read again or reported: the rows of its unfinished ranges come twice, and
 //! so do those that were inserted between the attempts, even if the first one never reached the table.
 //!
 //! Each row is held back until the next one of its table arrives, because the last row of a table and the last row of the
@@ -207,7 +207,7 @@ impl FullRead {
         };
         let first_in_table = table.held.is_none();
         if first_in_table && capture.ledger.was_interrupted && job.plan.table.key_schema().is_none() {
-            capture.output.note(&job.plan.info.id, StreamEvent::RepeatedRead);
+            handle_repeated(capture, &job.plan);
         }
         let before = table.held.replace(HeldRow { record, first_in_table });
         let stored = std::mem::take(&mut table.owes_offset).then(|| table.store_progress(capture));
@@ -244,6 +244,16 @@ impl FullRead {
     /// Whether all jobs of a job's table are finished.
     pub(crate) fn is_read(&self, job: &Job) -> bool {
         self.tables.get(job.table).is_none_or(|table| table.ranges.is_read())
+    }
+}
+
+/// Called for a table without a key that is read after an interruption. The state that the first attempt saw is gone, so
+/// only a truncation can remove the rows that come twice.
+fn handle_repeated(capture: &mut Capture, plan: &TablePlan) {
+    if capture.config.reloads_new_tables() && !capture.output.emitter.skips("t") && plan.filter.is_none() {
+        capture.ledger.members.request(std::iter::once(plan.info.id.to_string()));
+    } else {
+        capture.output.note(&plan.info.id, StreamEvent::RepeatedRead);
     }
 }
 

@@ -88,6 +88,7 @@ impl Capture {
             config.types.clone(),
             filters,
             config.reads_children(),
+            config.preset.is_changes(),
             naming.clone(),
             schemas.source.clone(),
             schemas.common.transaction.clone(),

@@ -72,6 +72,22 @@ fn an_interrupted_snapshot_resumes_after_its_pages_and_finds_rows_that_moved_int
 }
 
 #[test]
+fn a_source_that_truncates_replaces_the_rows_of_an_interrupted_table_without_a_key() {
+    let truncating = [("snapshot.new.tables", "reload"), ("skipped.operations", "none")];
+    let mut world = World::new(&[("table.include.list", "public.keyless"), truncating[0], truncating[1], ONE_BY_ONE]);
+    world.server.fill(KEYLESS, 9);
+    world.take(4);
+    world.commit();
+
+    world.crash();
+    let events = world.settle();
+
+    let truncation = events.iter().rposition(|event| event.starts_with("t ")).unwrap();
+    assert_eq!(events[truncation..].iter().filter(|event| event.starts_with("r ")).count(), 9, "{events:?}");
+    assert!(world.runtime.repeated.is_empty());
+}
+
+#[test]
 fn a_table_without_a_key_is_reported_if_it_is_read_after_an_interruption() {
     let repeated = |mode: &str, events_before_the_crash: usize| {
         let mut world =
