@@ -67,6 +67,7 @@ pub struct Health {
     pub(crate) unsent_dead_letters: Option<u64>,
     pub(crate) verification: Option<VerificationSummary>,
     /// Present during a snapshot.
+    #[serde(skip_serializing)]
     pub(crate) progress: Option<IgnoredAny>,
 }
 

@@ -110,7 +110,7 @@ async fn observe(
         let mut found = tables_of(&facts, members, &topics);
         found.retain(|table| table.topic.as_ref().is_none_or(|topic| members.is_read_by(sink, topic)));
         for mut table in found {
-            table.stopped_in.extend((table.standing.flow == Flow::Stopped).then(|| sink.to_string()));
+            table.stopped_in.extend((table.standing.flow == Flow::Stopped).then(|| sink.clone()));
             table_summary::merge(&mut tables, table);
         }
     }

@@ -208,7 +208,7 @@ async fn signals_arrive_directly_and_from_a_topic_after_the_offsets_that_the_tas
 
         eventually("the signals of the replaced topic come", has(&taken, expected.len())).await;
         task.stop(Duration::from_secs(10)).await;
-        assert_eq!(Vec::from_iter(taken.lock().unwrap().iter().map(|(text, _)| text.clone())), expected);
+        assert_eq!(taken.lock().unwrap().iter().map(|(text, _)| text.clone()).collect::<Vec<_>>(), expected);
     }
 
     let (task, _) = spawn(&bus, None);

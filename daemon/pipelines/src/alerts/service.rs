@@ -408,6 +408,7 @@ fn health(cx: &Context, name: String) -> Health {
         circumstances: cx.monitor.circumstances(&name, status.as_ref()),
         problems,
         name,
+        ..Health::default()
     }
 }
 
