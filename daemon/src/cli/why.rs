@@ -62,13 +62,13 @@ pub(super) struct WhyArgs {
 }
 
 /// What the command prints.
-struct Answer {
+struct Outcome {
     output: Output,
     /// Whether it has anything that a person should act on.
     needs_person: bool,
 }
 
-impl Answer {
+impl Outcome {
     fn with_cluster(self, health: &ClusterHealth) -> Self {
         Self { needs_person: self.needs_person || !health.problems.is_empty(), ..self }
     }
@@ -78,7 +78,7 @@ impl Answer {
 pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
     let format = arguments.access.output;
-    let answer = block_on(async {
+    let outcome = block_on(async {
         if arguments.cluster {
             return cluster_output(rest.get(&CLUSTER_HEALTH).await?);
         }
@@ -95,7 +95,7 @@ pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
             }
             if !is_critical(&health) {
                 print_cluster(&health, format)?;
-                return output.map(|answer| answer.with_cluster(&health));
+                return output.map(|outcome| outcome.with_cluster(&health));
             }
         }
 
@@ -105,15 +105,15 @@ pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
         if !(has(ProblemKind::Starting) && has(ProblemKind::NoQuorum))
             && let Ok(output) = time::timeout(CONNECTORS_TIMEOUT, connectors).await
         {
-            return output.map(|answer| answer.with_cluster(&health));
+            return output.map(|outcome| outcome.with_cluster(&health));
         }
 
         let message = "the node cannot report on connectors until the problems above are fixed";
         Err(if arguments.exit_code { CliError::drift(message) } else { CliError::runtime(message) })
     })?;
 
-    answer.output.print(format)?;
-    if arguments.exit_code && answer.needs_person { Err(CliError::drift("")) } else { Ok(()) }
+    outcome.output.print(format)?;
+    if arguments.exit_code && outcome.needs_person { Err(CliError::drift("")) } else { Ok(()) }
 }
 
 fn needs_person(connectors: &[Diagnosis], problems: &[Explanation]) -> bool {
@@ -142,7 +142,7 @@ fn print_cluster(health: &ClusterHealth, format: Format) -> Result<(), CliError>
     Ok(())
 }
 
-fn cluster_output(data: Json) -> Result<Answer, CliError> {
+fn cluster_output(data: Json) -> Result<Outcome, CliError> {
     let ClusterHealth { problems, checkpoint_age_seconds, .. } = decode(&data)?;
     let kinds = data["problems"].as_array().into_iter().flatten().filter_map(|problem| problem["kind"].as_str());
     let names = kinds.map(str::to_owned).collect();
@@ -152,7 +152,7 @@ fn cluster_output(data: Json) -> Result<Answer, CliError> {
         cluster_text(&problems, painted())
     };
     let output = Output { data, names, text: text + &checkpoint_text(checkpoint_age_seconds) };
-    Ok(Answer { output, needs_person: !problems.is_empty() })
+    Ok(Outcome { output, needs_person: !problems.is_empty() })
 }
 
 fn checkpoint_text(age_seconds: Option<u64>) -> String {
@@ -171,7 +171,7 @@ fn cluster_text(problems: &[Problem], painted: bool) -> String {
     text
 }
 
-async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problems: bool) -> Result<Answer, CliError> {
+async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problems: bool) -> Result<Outcome, CliError> {
     if let Some(name) = &arguments.name {
         return named_output(rest, name, arguments.all).await;
     }
@@ -205,18 +205,18 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
     let data = all.iter().map(|one| one.data(&problems)).collect();
     let needs_person = !deleted.is_empty() || needs_person(&all, &problems);
     let output = Output { data, names: all.into_iter().map(|one| one.found.name).collect(), text: text.join("\n") };
-    Ok(Answer { output, needs_person })
+    Ok(Outcome { output, needs_person })
 }
 
 /// The data describes only what was named. The text for a source also has the sinks of its pipeline.
-async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Answer, CliError> {
+async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Outcome, CliError> {
     let mirror = connectors_of(rest, name).await?;
     if mirror.is_none()
         && let Some(deleted) = leftovers::of(rest, name).await
     {
         let text = leftovers::text(&deleted);
         let needs_person = leftovers::is_harmful(&deleted);
-        return Ok(Answer { output: Output { data: json!(deleted), names: vec![deleted.name], text }, needs_person });
+        return Ok(Outcome { output: Output { data: json!(deleted), names: vec![deleted.name], text }, needs_person });
     }
 
     let names = mirror.map_or_else(|| vec![name.to_owned()], |mirror| vec![mirror.source(), mirror.sink()]);
@@ -245,7 +245,7 @@ async fn named_output(rest: &Rest, name: &str, shows_all: bool) -> Result<Answer
     };
     let text =
         connectors_text(&shown, &applications, &problems, shows_all) + &repair::advice(rest, &shown, &problems).await;
-    Ok(Answer { output: Output { data, names, text }, needs_person: needs_person(&shown, &problems) })
+    Ok(Outcome { output: Output { data, names, text }, needs_person: needs_person(&shown, &problems) })
 }
 
 /// The connectors with these names, as far as they can be read.

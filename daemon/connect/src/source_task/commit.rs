@@ -36,7 +36,9 @@ pub(super) fn commit(
     };
     TaskMetrics::add(&metrics.offset_commit_failure, 1);
     shared.call_failed("offset commit", &error.to_string());
-    tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "offset commit failed and is retried");
+    if shared.take_log_turn("offset commit") {
+        tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %error, "offset commit failed and is retried");
+    }
     submitted.restore(offsets);
     Ok(false)
 }

@@ -33,6 +33,9 @@ pub(crate) const TARGET_CHECK: &str = "the check of the target";
 /// fails again.
 const RECOVERED: Duration = Duration::from_secs(10);
 
+/// The interval between the log lines of a call that keeps failing.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
 /// What a connector's own evidence says about a call that has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Connection {
@@ -51,6 +54,7 @@ struct Entry {
     tries: u64,
     error: String,
     connection: Connection,
+    logged_at: Option<Instant>,
 }
 
 /// The failing calls of one task. There are only a few, so a linear search suffices.
@@ -64,7 +68,15 @@ impl FailingCalls {
         let mut entries = self.0.lock();
         let Some(entry) = entries.iter_mut().find(|entry| entry.call == call) else {
             let connection = Connection::Lost;
-            return entries.push(Entry { call, since: Instant::now(), idle_since: None, tries: 1, error, connection });
+            return entries.push(Entry {
+                call,
+                since: Instant::now(),
+                idle_since: None,
+                tries: 1,
+                error,
+                connection,
+                logged_at: None,
+            });
         };
 
         entry.tries += 1;
@@ -73,6 +85,18 @@ impl FailingCalls {
         if entry.connection == Connection::Restored {
             entry.connection = Connection::Relapsed;
         }
+    }
+
+    /// Whether the last failure of `call` should be logged. If so, the next ones within the interval should not.
+    pub(super) fn take_log_turn(&self, call: &'static str) -> bool {
+        let mut entries = self.0.lock();
+        let Some(entry) = entries.iter_mut().find(|entry| entry.call == call) else { return true };
+
+        let is_due = entry.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
+        if is_due {
+            entry.logged_at = Some(Instant::now());
+        }
+        is_due
     }
 
     /// Notes that the connector has reached its server since `call` failed. An idle server gives no other sign of that.
@@ -157,5 +181,18 @@ mod tests {
         calls.failed("poll", "the slot is active");
         calls.reconnected("poll");
         assert_eq!(calls.list()[0].tries, 2);
+    }
+
+    #[test]
+    fn a_call_that_keeps_failing_is_logged_once_in_an_interval() {
+        let calls = FailingCalls::default();
+        let fails = || {
+            calls.failed("commit", "the disk is full");
+            calls.take_log_turn("commit")
+        };
+        assert_eq!([fails(), fails()], [true, false]);
+
+        calls.0.lock()[0].logged_at = Some(Instant::now() - LOG_INTERVAL);
+        assert!(fails());
     }
 }

@@ -266,6 +266,11 @@ impl SharedTaskState {
         self.failing.failed(call, error);
     }
 
+    /// Whether to log the failure that was just noted. A full disk or an outage would otherwise log each attempt.
+    pub(crate) fn take_log_turn(&self, call: &'static str) -> bool {
+        self.failing.take_log_turn(call)
+    }
+
     /// Notes that a call succeeded.
     pub(crate) fn call_succeeded(&self, call: &'static str) {
         self.failing.succeeded(call);

@@ -23,6 +23,8 @@ use std::collections::BTreeSet;
 
 /// More tables than this get the command for all of them, if there is one.
 const MAX_SEPARATE_TABLES: usize = 3;
+/// Ends the steps for stopped tables and stalled tasks alike, so that a problem with both says it once.
+const CONTINUES: &str = "The connector then continues by itself.";
 
 /// The choices in a report's remedies, each with its steps. A dismissal corrects nothing, so it is not among them.
 fn corrections<'a>(report: &'a Report<'_>) -> impl Iterator<Item = &'a [Remedy]> {
@@ -234,7 +236,7 @@ fn without_remedy(report: &Report<'_>) -> Vec<Step> {
             let first = first.map(|step| format!("{step} ")).unwrap_or_default();
             dismissal(&format!("{first}Once you have corrected or accepted this, run"), report)
         }
-        _ if report.outage().is_some() => advice("Each table then resumes by itself, where it has stopped."),
+        _ if report.outage().is_some() => advice(CONTINUES),
         _ if report.is_stop() => {
             advice("Correct what the error names. The table then resumes by itself, where it has stopped.")
         }
@@ -271,7 +273,7 @@ fn after_halt(report: &Report<'_>) -> Vec<Step> {
                 format!("Check whether {} responds. If the task does not continue soon, run", report.endpoint());
             restart(&instruction, report, &[])
         }
-        _ if has_advice => advice("The connector then continues by itself."),
+        _ if has_advice => advice(CONTINUES),
         Some(CauseKind::NoProgress) => command("To see what it waits for, run", report, "logs", &[]),
         Some(CauseKind::Retrying) => advice(
             "Check the broker or the schema registry that the error names. The connector then continues by itself.",

@@ -56,6 +56,9 @@ pub const FIRST_STEPS: &[(&str, &str)] = &[
     ("payload_rejected", "Correct the cause of the rejection, and have the sender deliver the payload again."),
     ("records_expiring", "Let this sink write again, or raise the retention of its topic."),
     ("records_older_than_retention", "Correct the records' timestamps, or raise the retention of their topic."),
+    ("renumbered_field", "Register a schema that keeps the fields' numbers, and let the converter use that one."),
+    ("repeated_changes", "Before you count or sum changes, remove the rows that differ only in __offset."),
+    ("repeated_records", "Have the readers of this target deduplicate its records."),
     ("replica_stopped", "Have the database's administrator start the replication of this server again."),
     ("rows_not_erased", "Give the source table a key, and resynchronize it."),
     ("rows_not_resent", "Copy the missing rows from an older target, or deliver their files again."),
@@ -83,6 +86,7 @@ pub const FIRST_STEPS: &[(&str, &str)] = &[
     ("target_replaced", "If a volume is not mounted, stop the sink, and move the new files to that volume."),
     ("target_unreadable", "Put the damaged or missing file back, and verify the table again."),
     ("topic_taken", "Give this table a topic of its own, or remove one of the two tables from its source."),
+    ("unchecked_target", "Let the sink list its target, and read and write .levada-target in it."),
     ("unerased_copies", "Shorten the retention of these copies, or dismiss this if they may keep the rows."),
     (
         "unfilled_column",

@@ -465,8 +465,10 @@ impl Runner {
             match self.within_flush_timeout(&step) {
                 Err(error) if error.is_retriable() && !self.shared.stopping() => {
                     let id = &self.shared.id;
-                    tracing::warn!(connector = %id.connector, task = id.task, %error, "the commit of a transaction is retried");
                     self.shared.call_failed(COMMIT, &error.to_string());
+                    if self.shared.take_log_turn(COMMIT) {
+                        tracing::warn!(connector = %id.connector, task = id.task, %error, "the commit of a transaction is retried");
+                    }
                     self.shared.wait_stop(BUS_RETRY);
                 }
                 result => return result,
