@@ -33,7 +33,7 @@ enum AlertsCommand {
 pub(super) fn run(arguments: &AlertsArgs) -> Result<(), CliError> {
     let AlertsCommand::Test = arguments.command;
     let rest = Rest::new(&arguments.access.target()?)?;
-    let data = block_on(rest.call(Method::POST, &["v1", "alerts", "test"], &[], None))?;
+    let data = block_on(async { Ok(rest.call(Method::POST, &["v1", "alerts", "test"], &[], None).await?) })?;
 
     let AlertTest { delivered, response } = decode(&data)?;
     if !delivered {
