@@ -19,8 +19,8 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 
 const READABLE: &str = "one whose output DuckDB can read: Parquet or JSON files, or Iceberg tables with a preset";
 
-/// The parameters of [`Options`].
-const PARAMETERS: [&str; 3] = ["as_of", "rows", "unite_schemas"];
+/// The parameters of [`Options`], and the one that selects a single view.
+const PARAMETERS: [&str; 4] = ["as_of", "rows", "unite_schemas", "table"];
 
 /// The value of `as_of`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,8 +93,10 @@ pub(crate) async fn moment(
     let sink = query.first("sink");
     require_connectors(&rest, name, sink)?;
 
+    let is_served = query.first("served") == Some("true");
     if let Some(sink) = sink {
-        return Ok(Json(rest.repairs.moment(name, sink).await?));
+        let moment = if is_served { rest.repairs.served_moment(name, sink) } else { rest.repairs.moment(name, sink) };
+        return Ok(Json(moment.await?));
     }
     if rest.herder.view().describe(name).is_some_and(|connector| connector.kind == "source") {
         return Err(RestError::bad_request(format!(
@@ -103,7 +105,8 @@ pub(crate) async fn moment(
     }
 
     let source = rest.repairs.source_of_moment(name, None).await?;
-    Ok(Json(control.moment(&source, name).await?))
+    let moment = if is_served { control.served_moment(&source, name) } else { control.moment(&source, name) };
+    Ok(Json(moment.await?))
 }
 
 /// `GET /v1/connectors/{connector}/complete-periods`.
@@ -129,25 +132,30 @@ pub(crate) async fn of_sink(
 ) -> Result<Json<PipelineSql>> {
     let name = params.get(0);
     let source = query.first("source");
-    let Options { as_of, rows, unites_schemas } = Options::of(&query)?;
+    let options @ Options { as_of, rows, unites_schemas } = Options::of(&query)?;
     require_connectors(&rest, name, source)?;
 
     let views = SinkFiles::views(&rest.monitor, name, source).await?;
     let views = views.ok_or_else(|| RestError::not_found(format!("Connector {name} is not {READABLE}")))?;
     let views = views.uniting_schemas(unites_schemas);
+    let views = match query.first("table") {
+        Some(table) => views.only(table),
+        None => views,
+    };
+
+    let mut periods = BTreeMap::new();
+    if options.needs_changes() {
+        for source in source.map_or_else(|| rest.monitor.sources_with_freshness(name), |one| vec![one.to_owned()]) {
+            periods.extend(control.periods(&source, name).await?);
+        }
+    }
 
     let mut moment = None;
     let script = match (as_of, rows) {
         (None, ViewRows::Current) => views.latest(),
-        (None, ViewRows::Versions) => views.past(Past::Versions),
-        (None, ViewRows::WithDeleted) => views.past(Past::WithDeleted),
-        (Some(AsOf::Time(time_ms)), _) => {
-            let mut periods = BTreeMap::new();
-            for source in source.map_or_else(|| rest.monitor.sources_with_freshness(name), |one| vec![one.to_owned()]) {
-                periods.extend(control.periods(&source, name).await?);
-            }
-            views.at(time_ms, periods)
-        }
+        (None, ViewRows::Versions) => views.past(Past::Versions, &periods),
+        (None, ViewRows::WithDeleted) => views.past(Past::WithDeleted, &periods),
+        (Some(AsOf::Time(time_ms)), _) => views.at(time_ms, periods),
         (Some(AsOf::Complete), _) => {
             let source = rest.repairs.source_of_moment(name, source).await?;
             views.pinned(&rest.monitor, moment.insert(control.moment(&source, name).await?)).await?
@@ -195,7 +203,7 @@ pub(crate) async fn of_pipeline(
         return Err(RestError::new(StatusCode::CONFLICT, format!("{subject} {READABLE}")));
     };
 
-    if options != Options::default() {
+    if options != Options::default() || query.first("table").is_some() {
         let given: Vec<_> = PARAMETERS.into_iter().filter_map(|name| Some((name, query.first(name)?))).collect();
         script = control.views(&script.sink, source.as_deref(), &given).await?;
 

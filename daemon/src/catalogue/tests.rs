@@ -32,6 +32,14 @@ fn a_kind_about_wrong_data_says_what_happens_instead() {
 }
 
 #[test]
+#[cfg(all(feature = "http", feature = "iceberg", feature = "mysql", feature = "postgres", feature = "s3"))]
+fn each_first_step_belongs_to_a_kind() {
+    for (name, _) in levada_pipelines::FIRST_STEPS {
+        assert!(specs().any(|spec| spec.kind.name() == *name), "{name} is not a kind");
+    }
+}
+
+#[test]
 fn the_paragraph_of_a_kind_names_the_key_that_accepts_its_result() {
     for spec in specs() {
         for instead in spec.instead {
@@ -40,6 +48,14 @@ fn the_paragraph_of_a_kind_names_the_key_that_accepts_its_result() {
             }
         }
     }
+}
+
+#[test]
+fn the_paragraph_of_a_kind_names_the_command_that_it_awaits() {
+    let waiting = specs().filter(|spec| spec.instead.contains(&Instead::AwaitsCommand));
+    let unnamed: Vec<_> = waiting.filter(|spec| !spec.doc.contains("`levada ")).map(|spec| spec.kind.name()).collect();
+
+    assert_eq!(unnamed, [""; 0]);
 }
 
 /// These tests need the kinds of all connectors.
@@ -54,8 +70,13 @@ mod complete {
     const WRITE: &str = "LEVADA_WRITE_README";
     const MARKER: &str = "<!-- The rest of this page is generated from the tables of kinds: see CONTRIBUTING.md. -->\n";
 
-    fn outcome(instead: &Instead) -> String {
+    fn outcome(spec: &KindSpec, instead: &Instead) -> String {
         match instead {
+            Instead::Repaired if spec.instead.contains(&Instead::AwaitsCommand) => {
+                " Repaired automatically where that is safe.".to_owned()
+            }
+            Instead::AwaitsCommand => " The target keeps its rows until they are repaired.".to_owned(),
+            Instead::CannotKnow(fact) => format!(" Written, because Levada cannot know {fact}."),
             Instead::Repaired => " Repaired automatically.".to_owned(),
             Instead::TableStops => " The table stops.".to_owned(),
             Instead::FileWaits => " The file waits.".to_owned(),
@@ -85,7 +106,7 @@ mod complete {
             other => panic!("{other:?} needs a description"),
         };
         let notable = if spec.is_notable { " Notable." } else { "" };
-        let instead: String = spec.instead.iter().map(outcome).collect();
+        let instead: String = spec.instead.iter().map(|instead| outcome(spec, instead)).collect();
 
         format!("\n#### `{}`\n{}\n\n*Impact: {impact}.{instead}{ends}{notable}*\n", spec.kind.name(), spec.doc.trim())
     }

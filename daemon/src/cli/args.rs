@@ -245,7 +245,7 @@ pub(super) struct PluginScanArgs {
     pub file: PathBuf,
 
     /// Time after which the process exits
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = super::duration::named_ms)]
     pub timeout_ms: u64,
 }
 
@@ -372,7 +372,8 @@ pub(super) struct PrepareArgs {
     #[arg(long)]
     pub functions: bool,
 
-    /// Schema whose tables the functions accept; by default those that the include lists name, or else public
+    /// Schema whose tables the functions accept; by default all if the source has no list, else those that its include
+    /// lists name, or public
     #[arg(long, value_name = "NAME", requires = "functions")]
     pub schema: Vec<String>,
 

@@ -128,7 +128,7 @@ impl Change {
     /// Only a comparison shows whether the server is an older one. Its copies may then have the only good rows, so it
     /// names no repair (invariant 15).
     pub(crate) fn suspected_restore(certainty: Certainty) -> Self {
-        let text = "its server has restarted with a slot behind the stored position, as after a restore";
+        let text = "its server may have been restored from an older copy, so its copies may have the only good rows";
         Self::new(certainty, ChangeSubject::SuspectedRestore, text)
     }
 
@@ -231,6 +231,8 @@ pub enum Unlogged {
     Skipped,
     /// A read whose place in the log is not proven, so that changes may be missing or repeated.
     InexactRead,
+    /// A generated column has got its expression after a change that is sent only now, and so lacks its value.
+    Regenerated,
 }
 
 impl Unlogged {
@@ -273,6 +275,10 @@ impl Unlogged {
                     ChangeSubject::InexactRead,
                     "it may have changed while its read began",
                 );
+            }
+            Self::Regenerated => {
+                let text = "some of its events lack a generated value, because they are older than its expression";
+                return Change::new(Certainty::Likely, ChangeSubject::Converted, text);
             }
             Self::Skipped => Change::new(
                 Certainty::Likely,

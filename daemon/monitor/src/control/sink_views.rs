@@ -33,17 +33,31 @@ impl SinkViews {
         Self { unites_schemas, ..self }
     }
 
+    /// Only the view of the table, or else of the topic, with this name.
+    pub fn only(mut self, name: &str) -> Self {
+        self.folders.retain(|folder| folder.table.as_ref().unwrap_or(&folder.topic) == name);
+        self
+    }
+
     /// The views that read whatever the sink has written.
     pub fn latest(self) -> ViewScript {
         self.script(Subject::Present)
     }
 
-    /// The views of the versions of each row, or of the deleted rows too.
-    pub fn past(mut self, past: Past) -> ViewScript {
+    /// The views of the versions of each row, or of the deleted rows too. `periods` are by topic.
+    pub fn past(mut self, past: Past, periods: &BTreeMap<String, TablePeriods>) -> ViewScript {
         for folder in self.folders.iter_mut().filter(|folder| folder.path.is_some()) {
-            match changes_of(folder, self.format, past) {
-                Ok(_) => folder.past = Some(past),
-                Err(reason) => folder.extent = Err(reason.to_owned()),
+            let whole_since_ms = periods.get(&folder.topic).map_or(Ok(None), TablePeriods::whole_since_ms);
+
+            match (changes_of(folder, self.format, past), whole_since_ms) {
+                (Ok(table), Ok(since_ms)) => {
+                    if let Some(since_ms) = since_ms {
+                        table.begin_at(since_ms);
+                    }
+                    folder.past = Some(past);
+                }
+                (Err(reason), _) => folder.extent = Err(reason.to_owned()),
+                (_, Err(reason)) => folder.extent = Err(reason.to_string()),
             }
         }
         self.script(Subject::Past(past))
@@ -56,9 +70,10 @@ impl SinkViews {
 
         let mut readable = Vec::new();
         for folder in self.folders.iter_mut().filter(|folder| folder.path.is_some()) {
+            let mut own = periods.remove(&folder.topic).unwrap_or_default();
+
             match changes_of(folder, self.format, as_of(Proof::Recorded, None)) {
                 Ok(table) => {
-                    let mut own = periods.remove(&folder.topic).unwrap_or_default();
                     table.restrict(&mut own);
                     readable.push((folder, own));
                 }
@@ -116,8 +131,8 @@ impl SinkViews {
 }
 
 /// The table whose changes a folder has, or why those cannot show the `past`.
-fn changes_of(folder: &TopicFolder, format: FolderFormat, past: Past) -> Result<&LogQuery, &'static str> {
-    match &folder.contents {
+fn changes_of(folder: &mut TopicFolder, format: FolderFormat, past: Past) -> Result<&mut LogQuery, &'static str> {
+    match &mut folder.contents {
         _ if format == FolderFormat::Files(FileFormat::Json) => Err("its files are JSON, and not Parquet"),
         Contents::Changes(table) => table.obstacle(past).map_or(Ok(table), Err),
         Contents::Rows(_) | Contents::LastChanges(_) => {
