@@ -1,5 +1,6 @@
 """A node or a cluster sends each problem to a webhook once, and once more when it has ended."""
 import itertools
+import os
 import pathlib
 import re
 import shutil
@@ -8,6 +9,7 @@ import time
 from typing import Any
 
 import pytest
+from confluent_kafka import Producer
 
 import connect
 import levada
@@ -16,6 +18,7 @@ from alert_receiver import SECRET, Receiver, receiving
 from cluster import Cluster
 from test_changes import pg  # noqa: F401
 from test_changes_edges import Pipeline, cli
+from test_connect_bad_input import small_disk  # noqa: F401
 
 SOON = "worker.alerts.delay.ms=1000"
 NAME = "<!channel> @everyone"
@@ -141,7 +144,7 @@ def test_the_chat_has_one_message_for_each_incident_of_a_pipeline(daemons: Any, 
     pg.sql("SELECT pg_reload_conf()")
 
     with receiving("slack") as receiver:
-        daemon = daemons(["worker.alerts.delay.ms=3000", "worker.restart.backoff.max.ms=5000", *receiver.settings()])
+        daemon = daemons(["worker.alerts.delay.ms=3000", *receiver.settings()])
         pipe = Pipeline(daemon, pg, **{"database.user": "reader", "database.password": "first-password"})
         pipe.expect("t", "id", [(1,)])
         numbers = itertools.count(1)
@@ -152,13 +155,15 @@ def test_the_chat_has_one_message_for_each_incident_of_a_pipeline(daemons: Any, 
             assert re.search(pattern, text.partition("\nSince")[0]), text
 
         pg.stop()
-        expect_text("shop")
+        expect_text(f"the database at 127.0.0.1:{pg.port}")
         pg.start()
         expect_text("resolved")
 
         pg.sql("ALTER ROLE reader PASSWORD 'other'; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'reader'")
-        expect_text("password")
-        pg.sql("ALTER ROLE reader PASSWORD 'first-password'")
+        expect_text("(?s)rejects the password.*levada pipelines edit shop --source-password-file FILE")
+        (daemon.directory / "password").write_text("other")
+        edited = cli(daemon, "pipelines", "edit", "shop", "--source-password-file", str(daemon.directory / "password"), "--yes")
+        assert edited.returncode == 0, edited
         expect_text("resolved")
 
         (daemon.directory / "out").rename(daemon.directory / "moved")
@@ -172,3 +177,35 @@ def test_the_chat_has_one_message_for_each_incident_of_a_pipeline(daemons: Any, 
         levada.wait_for(lambda: pg.sql("SELECT active FROM pg_replication_slots") == "f", 60, "the slot is free")
         pg.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
         expect_text("slot")
+
+
+@pytest.mark.slow
+def test_a_disk_is_sent_before_it_is_full_and_again_when_it_is(daemons: Any, small_disk: Any) -> None:  # noqa: F811
+    path, grow = small_disk
+    grow(512)
+
+    with receiving() as receiver:
+        daemon = daemons([SOON, *receiver.settings()])
+        daemon.stop()
+        daemon.data_dir = path / "data"
+        daemon.start()
+
+        producer = Producer({"bootstrap.servers": daemon.bootstrap, "log_level": 0})
+        for _ in range(400):
+            producer.produce("fill", os.urandom(500_000))
+        assert producer.flush(120) == 0
+
+        def leave_free(megabytes: int) -> None:
+            with (path / f"other-{megabytes}").open("wb") as file:
+                os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(path).free - megabytes * 1_000_000)
+
+        leave_free(20)
+        assert "is nearly full" in expect(receiver, 1, daemon.log_tail)["summary"]
+        assert "is nearly full" in cli(daemon, "why").stdout
+
+        leave_free(0)
+        assert "is full" in expect(receiver, 2, daemon.log_tail)["summary"]
+
+        grow(1024)
+        expect(receiver, 4, daemon.log_tail)
+        assert [message["status"] for message in receiver.messages[2:]] == ["resolved", "resolved"]

@@ -13,7 +13,10 @@ use levada_connect::{herder::Placement, kinds::RESTARTED};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
 use levada_env::time::Duration;
 use levada_monitor::health::CauseKind;
-use levada_table_sync::kinds::{NOT_CURRENT, TABLE_INCOMPLETE};
+use levada_table_sync::{
+    EndpointFault,
+    kinds::{NOT_CURRENT, TABLE_INCOMPLETE},
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -241,6 +244,28 @@ fn one_cause_is_one_message() {
         assert_eq!(World::new().pass(HOUR, &seen), [Status::Firing]);
     }
     assert_eq!(sightings::of_cluster(&lost_node)[0].notice.summary, "OfflineNodes.");
+}
+
+#[test]
+fn an_outage_of_a_store_is_one_message_while_it_spreads_to_three_sinks() {
+    let at_store = |name: &str, causes: &[(CauseKind, Diagnostic)]| {
+        let mut sink = health(name, causes, &[]);
+        sink.circumstances.address = Some(format!("s3://lake/{name}"));
+        sink
+    };
+    let stop = |number| {
+        let report = Diagnostic::degraded("timed out").with_kind(DiagnosticKind::TABLE_STOPPED);
+        (CauseKind::Reported, EndpointFault::Unavailable.mark(report.with_table(format!("t{number}"))))
+    };
+    let stops: Vec<_> = (0..200).map(stop).collect();
+    let stall = [(CauseKind::Reported, EndpointFault::Unavailable.mark(Diagnostic::stalled("timed out")))];
+
+    let mut world = World::new();
+    assert_eq!(world.pass(HOUR, &seen(&[at_store("c", &stops[..1])], &[])), [Status::Firing]);
+    assert_eq!(world.pass(HOUR, &seen(&["a", "b", "c"].map(|name| at_store(name, &stops)), &[])), NONE);
+    assert_eq!(world.pass(HOUR, &seen(&["a", "b"].map(|name| at_store(name, &stall)), &[])), NONE);
+    assert_eq!(world.pass(HOUR, &quiet()), [Status::Resolved]);
+    assert!(world.received[0].notice.summary.contains("s3://lake"));
 }
 
 #[test]

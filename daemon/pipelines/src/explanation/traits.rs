@@ -8,7 +8,7 @@ use crate::v1::{Subject, Traits};
 use levada_connect::{catalogue, kinds::DISK_FULL};
 use levada_connector_api::{DiagnosticKind, Impact, Instead};
 use levada_monitor::health::CauseKind;
-use levada_table_sync::kinds::NOT_CURRENT;
+use levada_table_sync::{EndpointFault, kinds::NOT_CURRENT};
 
 /// The aspect that all forms of a halt share. One outage is a retry, a failure and a restart in turn.
 const HALT: &str = "halt";
@@ -56,8 +56,9 @@ pub(super) fn of(group: &Group<'_>) -> Traits {
     }
 }
 
+/// An endpoint's outage counts from its first report, because it grows from a failed erasure or a stopped table to a stall.
 fn is_whole_halt(report: &Report<'_>) -> bool {
-    report.is_halt() && !report.is_stop()
+    report.outage().is_some() || (report.is_halt() && !report.is_stop())
 }
 
 fn subject(report: &Report<'_>) -> Subject {
@@ -70,6 +71,8 @@ fn nature(report: &Report<'_>) -> Option<String> {
 
     let nature = match report.cause {
         _ if !is_whole_halt(report) => return report.cause.map(|_| "unhealthy".to_owned()),
+        _ if report.outage() == Some(EndpointFault::Denied) => "rejected",
+        _ if report.outage().is_some() => "unavailable",
         _ if report.diagnostic.kind != DiagnosticKind::OTHER => report.kind_name(),
         _ if circumstances.is_password_rejected || circumstances.is_access_denied => "rejected",
         Some(CauseKind::Failed) if !circumstances.is_restarted => "failed",
