@@ -202,3 +202,37 @@ def test_an_oversized_row_is_located_and_the_snapshot_that_it_interrupts_is_repo
     pipe.source("INSERT INTO keyed VALUES ('private', repeat('private', 200000))")
     trace = pipe.rest.wait_for_failure("source")
     assert "from table public.keyed at lsn=" in trace and "private" not in trace, trace
+
+
+def test_a_copy_gets_the_early_rows_of_a_new_table_and_a_signal_survives_a_crash(pipe):
+    create(pipe, "old")
+    pipe.capture(**FAST)
+    pipe.copy(**SINK)
+    wait_for_copies(pipe, "old")
+
+    create(pipe, "late")
+    pipe.source("INSERT INTO late VALUES (6)")
+    wait_for_copies(pipe, "late")
+
+    pipe.target("DELETE FROM old")
+    assert pipe.rest.call("POST", "/v1/connectors/source/snapshot", {"data-collections": ["public.old"]}).status == 202
+    pipe.node.kill9()
+    pipe.node.start()
+    wait_for_copies(pipe, "old")
+    assert "signal" not in str(health(pipe)["findings"])
+
+
+def test_the_settings_of_a_rejection_resynchronize_a_table_without_a_key(pipe):
+    create(pipe, "keyed")
+    pipe.source("CREATE TABLE bag (v int); INSERT INTO bag VALUES (1), (1)")
+    pipe.capture(**FAST)
+    log = SINK | {"insert.mode": "insert", "primary.key.mode": "none", "delete.enabled": "false"}
+    pipe.copy(**log)
+    wait_for_copies(pipe, "bag")
+    assert "would be duplicated" in resync(pipe, 1, "--all", "--yes")
+
+    pipe.copy(**log, **{"truncate.enabled": "true"})
+    pipe.capture(**FAST, **{"snapshot.new.tables": "reload", "skipped.operations": "none"})
+    pipe.target("INSERT INTO bag VALUES (7)")
+    resync(pipe, 0, "bag", "--yes")
+    levada.wait_for(lambda: pipe.target("SELECT string_agg(v::text, ' ') FROM bag") == "1 1", 60, "the rows are replaced")

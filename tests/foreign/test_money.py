@@ -106,14 +106,14 @@ def test_a_sink_rejects_yen_within_a_composite_type(daemons: Any, yen_server: po
 
     worker = connect.Connect(daemons().rest_url)
     assert worker.create("shop", source(yen_server) | {"database.dbname": "shop"}).status == 201
-    config = warehouse(yen_server, "yen") | {"table.name.format": "t"}
-    assert worker.create("yen", config).status == 201
+    keys = {"table.name.format": "t", "field.include.list": "id,best"}
+    assert worker.create("yen", warehouse(yen_server, "yen") | keys).status == 201
 
     eventually(lambda: "off by a power of ten" in worker.get("/v1/connectors/yen/health").text, True, worker)
     assert yen_server.sql("SELECT count(*) FROM t", "yen") == "0"
 
     remedy = warehouse(yen_server, f"yen?options=-c%20lc_monetary={YEN}")
-    assert worker.put("/connectors/yen/config", config | remedy | {"table.name.format": "t"}).status == 200
+    assert worker.put("/connectors/yen/config", remedy | keys).status == 200
     eventually(lambda: yen_server.sql("SELECT (best).price::numeric FROM t", "yen"), "1980", worker)
 
 
