@@ -186,18 +186,20 @@ def audit(name: str, shape: Shape) -> Iterator[Audit]:
         yield Audit(shape, source, own, store, url)
 
 
-def measure_costs(own: Audit) -> None:
-    own.load()
-    own.measure_pass()
-
-
 def main(options: argparse.Namespace) -> None:
     tables = max(2, round(MANY_TABLES * options.audit_size))
     rows = round(LARGE_ROWS * options.audit_size)
 
-    with audit("large", Shape(rows)) as large:
-        # The audit of small tables mostly waits, so the two passes run at the same time.
-        with audit("many", Shape(tables * ROWS_OF_EACH, tables=tables)) as many, ThreadPoolExecutor() as pool:
-            list(pool.map(measure_costs, [many, large]))
+    with (
+        audit("many", Shape(tables * ROWS_OF_EACH, tables=tables)) as many,
+        audit("large", Shape(rows)) as large,
+        ThreadPoolExecutor() as pool,
+    ):
+        # The audit of small tables mostly waits, so it runs in the background.
+        many.load()
+        background = pool.submit(many.measure_pass)
 
+        large.load()
+        large.measure_pass()
         large.measure_latency(max(5, round(PGBENCH_SECONDS * options.audit_size)))
+        background.result()

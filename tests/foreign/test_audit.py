@@ -19,7 +19,7 @@ from test_changes_edges import Pipeline, cli
 from test_changes_iceberg import HISTORY
 from test_changes_repairs import changes, wait_until_complete
 from test_changes_restored import FILLER, ONLY_COPY, TABLE, copy_data, grow_log, restore
-from test_data_health import Page, expect_health, problems, run_remedy
+from test_data_health import Page, expect_health, health, problems, run_remedy
 
 # A day of the audit then takes five seconds.
 FAST = {"verify.audit.scale": "17280"}
@@ -192,17 +192,17 @@ def test_a_restored_server_replaces_no_row_and_an_ordinary_restart_withdraws_not
 
 
 @pytest.mark.parametrize("preset", ["mirror", pytest.param("changes", marks=pytest.mark.slow)])
-@pytest.mark.parametrize("database", ["mariadb", pytest.param("postgres", marks=pytest.mark.slow)], indirect=True)
+@pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_no_repair_deletes_the_rows_of_a_copy_after_a_restore_without_a_trace(daemons: Any, database: Any, preset: str) -> None:  # noqa: F811
-    is_postgres = isinstance(database, postgres.Server)
     create_tables(database, "t")
     database.sql("INSERT INTO copy.t SELECT id + 1000, n FROM copy.t")
     daemon = daemons()
     warehouse, sink = current_tables(daemon)
     if preset == "mirror":
-        sink = {key: value for key, value in sink.items() if "upsert" not in key}
+        sink = {key: value for key, value in sink.items() if "upsert" not in key} | warehouse.sink_keys()
     sink |= {"preset": preset}
-    worker = create(daemon, shop=source(database, preset=preset), copy=sink | {"verify.audit.scale": "0.001"})
+    server_id = {"database.server.id": "7001"}
+    worker = create(daemon, shop=source(database, preset=preset, **server_id), copy=sink | {"verify.audit.scale": "0.001"})
 
     def keys() -> set[int]:
         return set(warehouse.load("copy.t" if preset == "mirror" else "shop.copy.t").scan().to_arrow()["id"].to_pylist())
@@ -220,25 +220,49 @@ def test_no_repair_deletes_the_rows_of_a_copy_after_a_restore_without_a_trace(da
     levada.wait_for(lambda: Page(daemon.rest_url).values("levada_connect_table_equal_timestamp_seconds", connector="copy"), 60, daemon.log_tail)
     worker.put("/connectors/shop/stop")
     worker.wait_for_states("shop", "STOPPED")
-    if is_postgres:
-        publication = database.sql("SELECT pubname FROM pg_publication")
-        database.sql(f"ALTER PUBLICATION {publication} SET (publish = 'insert'); DELETE FROM copy.t WHERE id = 1100;"
-                     f"ALTER PUBLICATION {publication} SET (publish = 'insert, update, delete, truncate')")
-    else:
-        unlogged(database, "DELETE FROM copy.t WHERE id = 1100")
+    unlogged(database, "DELETE FROM copy.t WHERE id = 1100")
     database.stop()
     database.start()
     worker.put("/connectors/shop/resume")
     assert worker.call("PATCH", "/connectors/copy/config", SMALL_RANGES).status == 200
     expect_wait()
 
-    database.sql("ALTER TABLE copy.t ALTER n TYPE text" if is_postgres else "ALTER TABLE copy.t MODIFY n text")
+    database.sql("ALTER TABLE copy.t MODIFY n text")
     levada.wait_for(lambda: str(worker.get("/connectors/shop/offsets").body).count("'certainty'") > 1, 120, daemon.log_tail)
     expect_wait()
 
     assert cli(daemon, "resync", "shop", "--all", "--yes").returncode == 0
     wait_for_copy()
     assert len(keys()) == 2 * ROWS - 1
+
+
+@pytest.mark.slow
+def test_a_postgresql_mirror_is_repaired_by_ranges_until_its_server_restarts(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY, n int); INSERT INTO copy.t SELECT g, g FROM generate_series(0, 499) g")
+    pg.sql("CREATE DATABASE target")
+    daemon = daemons()
+    url = f"postgres://postgres@127.0.0.1:{pg.port}"
+    assert cli(daemon, "mirror", f"{url}/postgres", "--to", f"{url}/target", "--name", "m").returncode == 0
+    assert cli(daemon, "freshness", "m", "--until", "now", "--wait", "100s").returncode == 0
+    worker = connect.Connect(daemon.rest_url)
+
+    def right_rows() -> int:
+        return int(pg.sql("SELECT count(*) FROM copy.t WHERE n = id", "target"))
+
+    # These are the first and the last keys of ranges.
+    pg.sql("UPDATE copy.t SET n = -1 WHERE id IN (199, 200); DELETE FROM copy.t WHERE id IN (0, 400, 499)", "target")
+    assert worker.call("PATCH", "/connectors/m-sink/config", SMALL_RANGES).status == 200
+    levada.wait_for(lambda: right_rows() == 500, 200, daemon.log_tail)
+
+    worker.put("/connectors/m-source/stop")
+    worker.wait_for_states("m-source", "STOPPED")
+    pg.stop()
+    pg.start()
+    pg.sql("INSERT INTO copy.t VALUES (5000, 5000)", "target")
+    worker.put("/connectors/m-source/resume")
+
+    levada.wait_for(lambda: "only good rows" in str(problems(worker, "m-source", "table_changed")), 200, daemon.log_tail)
+    assert right_rows() == 501
 
 
 @pytest.mark.slow
