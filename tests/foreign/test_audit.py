@@ -19,7 +19,7 @@ from test_changes_edges import Pipeline, cli
 from test_changes_iceberg import HISTORY
 from test_changes_repairs import changes, wait_until_complete
 from test_changes_restored import FILLER, ONLY_COPY, TABLE, copy_data, grow_log, restore
-from test_data_health import Page, expect_health, health, problems, run_remedy
+from test_data_health import Page, expect_health, problems, run_remedy
 
 # A day of the audit then takes five seconds.
 FAST = {"verify.audit.scale": "17280"}
@@ -127,7 +127,7 @@ def test_a_lost_iceberg_bucket_is_reported(daemons: Any, pg: postgres.Server, tm
             store.delete_object(Bucket=iceberg_servers.BUCKET, Key=listed["Key"])
         store.delete_bucket(Bucket=iceberg_servers.BUCKET)
 
-        levada.wait_for(lambda: health(pipe.worker, "lake")["health"] != "HEALTHY", 180, pipe.daemon.log_tail)
+        levada.wait_for(lambda: problems(pipe.worker, "lake", "target_unreadable"), 120, pipe.daemon.log_tail)
         assert cli(pipe.daemon, "freshness", "lake", "--until", "now").returncode != 0
         assert not re.search(r"copy\.t .* ago", cli(pipe.daemon, "pipelines", "show", "shop").stdout)
 
