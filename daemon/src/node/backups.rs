@@ -134,7 +134,7 @@ impl Backups for NodeBackups {
                 return Err(RestError::new(StatusCode::BAD_REQUEST, format!("{} {}", lost.message, lost.advice)));
             }
 
-            self.reports.remember_repeats(&suspension, held.keys().cloned().collect()).await;
+            self.reports.remember_repeats(&suspension, held.keys().cloned().collect()).await?;
             for (name, was_paused) in &held {
                 if *was_paused {
                     self.herder.pause(name).await?;

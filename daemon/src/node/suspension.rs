@@ -25,6 +25,8 @@ use tokio::sync::{Mutex, Semaphore, watch};
 
 /// How long a report waits for the sources and targets. Slower checks continue for a later report.
 const WAIT: Duration = Duration::from_secs(10);
+/// How long a resume waits for the worker to join its group, if it has a report to store.
+const JOIN_WAIT: Duration = Duration::from_secs(45);
 /// A result is reused for this long, because the web UI polls the health.
 const MAX_AGE: Duration = Duration::from_secs(30);
 /// The connectors that are checked at a time.
@@ -131,11 +133,16 @@ impl Reports {
     }
 
     /// Stores what the reports of the `stopped` connectors say about repeated changes, because they end with the suspension.
-    pub(super) async fn remember_repeats(&self, suspension: &Suspension, stopped: Vec<String>) {
+    pub(super) async fn remember_repeats(
+        &self,
+        suspension: &Suspension,
+        stopped: Vec<String>,
+    ) -> Result<(), HerderError> {
         let outcomes = self.check(suspension, stopped).await.into_iter();
         let found = outcomes.map(|(name, outcome)| (name, outcome.and_then(Result::ok).unwrap_or(Divergence::Unknown)));
+        let found = found.collect();
 
-        RestoreCheck::report_repeats(&self.monitor, &found.collect());
+        timeout(JOIN_WAIT, RestoreCheck::report_repeats(&self.monitor, &found)).await.map_err(|_| HerderError::NotReady)
     }
 
     /// Starts the checks that are missing or outdated. The outcome is `None` for those that do not end in time.

@@ -24,7 +24,7 @@ use crate::{
     validate::RawConfig,
     worker::RunningTask,
 };
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Diagnostic};
 use levada_env::{Instant, time::Duration};
 use parking_lot::RwLock;
 use std::{
@@ -183,6 +183,14 @@ impl View {
     /// Whether a connector has `preset=mirror`.
     pub fn is_mirror(&self, name: &str) -> bool {
         self.config.read().config(name).is_some_and(preset::is_mirror)
+    }
+
+    /// Stores a report, and waits until it is written. A worker that has yet to join its group would drop it then.
+    pub async fn store_report(&self, connector: &str, report: &Diagnostic) {
+        self.wait_for_workload(|workload| !workload.write_mode().has_ended()).await;
+
+        self.reports.put(connector, report);
+        self.statuses.flush().await;
     }
 
     /// A connector's committed task configurations.

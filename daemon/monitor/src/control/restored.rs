@@ -80,7 +80,7 @@ impl RestoreCheck {
     }
 
     /// Stores a report for each sink that may append changes a second time once its CDC source resumes (invariant 17).
-    pub fn report_repeats(monitor: &Monitor, found: &BTreeMap<String, Divergence>) {
+    pub async fn report_repeats(monitor: &Monitor, found: &BTreeMap<String, Divergence>) {
         let view = monitor.view();
         let resends = |source: &String| {
             let has_position = !matches!(found.get(source), Some(Divergence::PositionGone(_)));
@@ -98,7 +98,7 @@ impl RestoreCheck {
                  before you count or sum changes, remove the rows that differ only in their offset"
             ));
             let occurrence = view.events.clock.wall_ms().to_string();
-            view.reports.put(sink, &note.with_kind(REPEATED_CHANGES).with_occurrence(occurrence));
+            view.store_report(sink, &note.with_kind(REPEATED_CHANGES).with_occurrence(occurrence)).await;
         }
     }
 
