@@ -3071,7 +3071,7 @@ components:
       name: tables
       in: query
       description: >-
-        Asks for an overview, which is cheap to poll. It has `totals`, three topics, and at most this many tables, the troubled ones first, including those that are not captured.
+        Asks for an overview, which is cheap to poll. It has `totals`, three topics, and at most this many tables, those with a problem first, including those that are not captured.
         Its healths are current. The rest is surveyed again when a health changes, and otherwise after 5 ms for each table.
       schema: {type: integer, minimum: 0}
     overviewState: {name: state, in: query, description: "With `tables`, only those in this state of `totals.states`", schema: {type: string}}

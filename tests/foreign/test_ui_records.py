@@ -37,7 +37,7 @@ def test_change_events_are_decoded_and_filtered(view, rest, unique):  # noqa: F8
     expect(page.get_by_role("alert")).to_contain_text("The filter failed on 1 record,")
     rows.locator("td").last.click()
     cells = page.get_by_role("region", name="Change event").locator("td")
-    expect(cells).to_contain_text([str(2**60 + 1), "<script>", '"2024-02-29"', "12.50", "123.45"])
+    expect(cells).to_contain_text([str(2**60 + 1), "<script>", "12.50", "123.45", '"2024-02-29"'])
     view.check()
 
 

@@ -161,6 +161,7 @@ def test_a_value_looks_alike_on_the_screen_in_a_search_in_an_export_and_in_the_e
     shop.remove()
 
 
+@pytest.mark.slow
 def test_a_lost_file_is_named_first_and_repaired_on_the_page(shops, view):
     shop = shops()
     shop.create()
@@ -211,7 +212,6 @@ def test_a_repair_gets_the_limit_that_it_needs(shops, view):
     shop.remove()
 
 
-@pytest.mark.slow
 def test_a_table_that_is_not_captured_comes_first_and_the_home_page_has_its_first_step(shops, view):
     shop = shops()
     shop.sql("CREATE TABLE scratchpad (line text)")

@@ -5,8 +5,8 @@ use crate::{
     databases::Databases,
     error::{ErrorKind, Pending, PipelineError},
     log_admin::LogAdmin,
-    overview::Surveys,
     repair_runs::Runs,
+    surveys::Surveys,
 };
 use levada_connect::{herder::HerderHandle, request_timeout, schemas::SchemaRegistry};
 use levada_connector_api::Config;

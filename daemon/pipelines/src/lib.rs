@@ -32,6 +32,8 @@ mod revision;
 mod selection;
 mod settings;
 mod status;
+mod survey;
+mod surveys;
 mod table_summary;
 #[cfg(test)]
 mod tests;

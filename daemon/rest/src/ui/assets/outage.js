@@ -23,6 +23,7 @@ export function showFailure({ status, message }) {
 export function showInterruption(error, isForm = false) {
   const hides = Boolean(error) && !isForm;
   main.hidden = hides;
+  notice.role = hides ? "main" : null;
   document.documentElement.toggleAttribute("data-outage", hides);
 
   const title = !error ? "" : error.isUnanswered ? "No response from the node" : "This view cannot be updated";

@@ -1,6 +1,8 @@
-//! Serves overviews from the last survey of each pipeline, and takes a new one when that is outdated.
+//! A pipeline's status for a reader that polls: current healths, totals, and only the tables that it shows.
+//!
+//! The status of a table is costly, and a pipeline can have 10,000. So `surveys` keeps the last full status for a time that
+//! grows with its tables, or until a health changes. `survey` orders and counts the tables once, and selects from them.
 
-use super::survey::Survey;
 use crate::{
     context::Context,
     control::Health,
@@ -9,74 +11,14 @@ use crate::{
     pipeline,
     revision::{self, Versioned},
     status,
+    survey::Survey,
+    surveys::{Kept, Signs},
     v1::{Pipeline, TableSelection},
 };
 use levada_bus::BoxFuture;
-use levada_env::{Instant, time::Duration};
+use levada_env::Instant;
 use levada_monitor::{control::FailingView, health::HealthState, views::TableView};
-use parking_lot::Mutex;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
-
-/// How long a survey serves for each of its tables. One table takes about 50 µs, so surveys take 1 % of a core.
-const LIFE_PER_TABLE: Duration = Duration::from_millis(5);
-
-/// What shows, without a look at the tables, that they may have changed their states.
-#[derive(PartialEq)]
-struct Signs {
-    revision: String,
-    connectors: Vec<ConnectorSigns>,
-}
-
-#[derive(PartialEq)]
-struct ConnectorSigns {
-    state: HealthState,
-    problem_ids: Vec<String>,
-    verified_ms: Option<i64>,
-    has_progress: bool,
-}
-
-impl Signs {
-    fn of(members: &Members, healths: &[Health]) -> Self {
-        let signs = |health: &Health| ConnectorSigns {
-            state: health.state,
-            problem_ids: health.problems.iter().map(|problem| problem.id.clone()).collect(),
-            verified_ms: health.verification.as_ref().map(|last| last.finished_ms),
-            has_progress: health.progress.is_some(),
-        };
-        Self { revision: revision::of(members), connectors: healths.iter().map(signs).collect() }
-    }
-}
-
-struct Kept {
-    survey: Survey,
-    signs: Signs,
-    taken_at: Instant,
-}
-
-impl Kept {
-    fn is_expired(&self) -> bool {
-        self.taken_at.elapsed() >= LIFE_PER_TABLE * self.survey.size() as u32
-    }
-}
-
-/// The last survey of each pipeline that somebody polls on this worker.
-#[derive(Default)]
-pub(crate) struct Surveys(Mutex<BTreeMap<String, Arc<Kept>>>);
-
-impl Surveys {
-    fn current(&self, pipeline: &str, signs: &Signs) -> Option<Arc<Kept>> {
-        self.0.lock().get(pipeline).filter(|kept| kept.signs == *signs && !kept.is_expired()).cloned()
-    }
-
-    fn keep(&self, pipeline: &str, kept: Kept) {
-        let mut all = self.0.lock();
-        all.retain(|_, kept| !kept.is_expired());
-        all.insert(pipeline.to_owned(), Arc::new(kept));
-    }
-}
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The overview of one pipeline.
 pub fn get<'a>(cx: &'a Context, name: &'a str, selection: &'a TableSelection) -> Pending<'a, Versioned<Pipeline>> {
@@ -108,7 +50,7 @@ async fn overview(
     topics: &mut Option<BTreeSet<String>>,
 ) -> Pipeline {
     let healths = status::healths(cx, members).await;
-    let signs = Signs::of(members, &healths);
+    let signs = Signs::of(revision::of(members), &healths);
 
     if let Some(kept) = cx.state.surveys.current(&members.name, &signs) {
         let mut overview = kept.survey.overview(selection, kept.taken_at.elapsed().as_millis() as u64);

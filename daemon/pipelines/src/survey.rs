@@ -11,7 +11,7 @@ const NAMED_TOPICS: usize = 3;
 const NOT_CAPTURED: &str = "not_captured";
 
 /// One full status of a pipeline.
-pub(super) struct Survey {
+pub(crate) struct Survey {
     /// The status without its tables, and with only its first topics.
     head: Pipeline,
     rows: Vec<Row>,
@@ -26,7 +26,7 @@ struct Row {
 
 impl Survey {
     /// `failing_views` has the reason for each table whose view fails.
-    pub(super) fn new(mut head: Pipeline, source_reports: &[Report], failing_views: &BTreeMap<String, String>) -> Self {
+    pub(crate) fn new(mut head: Pipeline, source_reports: &[Report], failing_views: &BTreeMap<String, String>) -> Self {
         let mut tables = std::mem::take(&mut head.tables);
         tables.extend(unlisted_tables(&tables, source_reports));
 
@@ -49,12 +49,12 @@ impl Survey {
         Self { head, rows: tables.into_iter().map(row).collect(), totals }
     }
 
-    pub(super) fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.rows.len()
     }
 
     /// The status with the selected tables, and with the totals of a survey that is this old.
-    pub(super) fn overview(&self, selection: &TableSelection, surveyed_ms_ago: u64) -> Pipeline {
+    pub(crate) fn overview(&self, selection: &TableSelection, surveyed_ms_ago: u64) -> Pipeline {
         let find = selection.find.as_deref().unwrap_or_default().to_lowercase();
         let is_selected = |row: &&Row| {
             selection.state.as_ref().is_none_or(|state| *state == row.state) && row.lowercase_name.contains(&find)
@@ -112,12 +112,12 @@ fn state(table: &TableStatus) -> String {
 /// Tables with a fault of their own come first, also while a pause gives all of them one state.
 fn rank(table: &TableStatus, has_failing_view: bool) -> (bool, u8, bool) {
     let standing = &table.standing;
-    let is_troubled = has_failing_view
+    let has_fault = has_failing_view
         || table.verdict == Some(Verdict::Different)
         || standing.is_out_of_date()
         || standing.reasons.iter().any(|reason| reason.stops_table());
 
-    (!(is_troubled && is_active(table)), standing.urgency(), standing.complete_until_ms.is_some())
+    (!(has_fault && is_active(table)), standing.urgency(), standing.complete_until_ms.is_some())
 }
 
 fn totals(tables: &[TableStatus]) -> TableTotals {
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn troubled_and_uncaptured_tables_come_first_and_all_are_counted() {
+    fn faulty_and_uncaptured_tables_come_first_and_all_are_counted() {
         let (names, totals) = select(4, None, None);
 
         assert_eq!(names, ["Keyless", "t70", "t80", "t00"]);
