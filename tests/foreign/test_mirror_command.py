@@ -340,7 +340,7 @@ def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: 
     expect(page.get_by_label("Advice")).to_contain_text("REPLICA IDENTITY FULL")
     expect(page.locator("tbody td.name")).to_have_text(["audit.log", odd, "public.orders"])
     orders = page.locator("tbody tr", has_text="public.orders")
-    expect(orders.locator("td")).to_have_text(["public.orders", "Streaming", "3", re.compile(r"^\d+$"), "0", re.compile("."), "–", "", "Resynchronize…"])
+    expect(orders.locator("td")).to_have_text(["public.orders", "Streaming", "3", re.compile(r"^\d+$"), "0", re.compile("."), "–", "–", "", "Resynchronize…"])
     page.get_by_role("button", name="Verify").click()
     expect(orders).to_contain_text("Equal")
     expect(page.locator(".figures")).to_contain_text(re.compile(r"WAL in the slot[\d.,]+ .?B"))

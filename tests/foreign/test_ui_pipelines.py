@@ -157,7 +157,7 @@ def test_the_picture_of_the_quick_start(empty, sample_port):
 
     cells = [re.compile("shop → current, lake$"), "Healthy", "1", re.compile(r"\d\d:\d\d:\d\d.* ago"), re.compile(r"\d")]
     expect(empty.open("").locator("tbody td")).to_have_text(cells, timeout=PATIENCE_MS)
-    check_layout(empty, "home", height=290)
+    check_layout(empty, "home", height=280)
 
 
 @pytest.mark.slow

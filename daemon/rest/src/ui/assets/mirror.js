@@ -14,13 +14,16 @@ const optional = (to, signal) => get(to, signal).catch(() => null);
 function figuresOf({ totals, source, sinks, slot_bytes: slotBytes }, { name, mirror, database }) {
   const verification = sinks.find(sink => sink.name === `${name}-sink`)?.verification;
   const applied = mirror?.applied;
+  const verdict = verification?.verdict === "equal" && totals.unverified
+    ? `${count(totals.active - totals.unverified)} equal`
+    : verification?.verdict.replace("_", " ");
 
   return [
     figure("Tables", count(totals.tables)),
     figure("Age of the oldest copy", duration(totals.age_ms === null ? null : totals.age_ms + totals.surveyed_ms_ago)),
     applied && figure("In step", [count(mirror.tables.filter(table => table.in_step).length), h("small", {}, ` at ${applied.position}, ${ago(applied.time_ms)} ago`)]),
     source?.address.startsWith("postgres:") && figure("WAL in the slot", bytes(slotBytes ?? database?.slot_bytes)),
-    figure("Last verification", verification ? [verification.verdict.replace("_", " "), h("small", {}, ` ${ago(verification.finished_ms)} ago`)] : "never"),
+    figure("Last verification", verification ? [verdict, h("small", {}, ` ${ago(verification.finished_ms)} ago`)] : "never"),
   ];
 }
 
