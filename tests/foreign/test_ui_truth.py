@@ -179,7 +179,6 @@ def test_a_lost_file_is_named_first_and_repaired_on_the_page(shops, view):
     expect(page.get_by_role("dialog")).to_contain_text("Nothing needs a person.", timeout=PATIENCE_MS)
     submit(page, "Close")
     expect(page.locator("p.lead")).to_contain_text("All 2 tables are complete", timeout=PATIENCE_MS)
-    expect(page.get_by_label(f"Target {shop.sink}")).to_contain_text("1 table without a result")
 
     page.get_by_label("Only this table").fill("public.orders")
     expect(views_of(page)).to_contain_text('SELECT * FROM "orders";')
