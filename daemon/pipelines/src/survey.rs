@@ -11,7 +11,7 @@ const NAMED_TOPICS: usize = 3;
 const NOT_CAPTURED: &str = "not_captured";
 
 /// One full status of a pipeline.
-pub(super) struct Survey {
+pub(crate) struct Survey {
     /// The status without its tables, and with only its first topics.
     head: Pipeline,
     rows: Vec<Row>,
@@ -26,7 +26,7 @@ struct Row {
 
 impl Survey {
     /// `failing_views` has the reason for each table whose view fails.
-    pub(super) fn new(mut head: Pipeline, source_reports: &[Report], failing_views: &BTreeMap<String, String>) -> Self {
+    pub(crate) fn new(mut head: Pipeline, source_reports: &[Report], failing_views: &BTreeMap<String, String>) -> Self {
         let mut tables = std::mem::take(&mut head.tables);
         tables.extend(unlisted_tables(&tables, source_reports));
 
@@ -41,7 +41,7 @@ impl Survey {
             failing_views: failing_views.len(),
             topics: head.topics.len(),
             topic_prefix: common_prefix(&head.topics).to_owned(),
-            ..totals(&tables)
+            ..totals(&tables, &head.topics)
         };
         head.topics.truncate(NAMED_TOPICS);
 
@@ -49,12 +49,12 @@ impl Survey {
         Self { head, rows: tables.into_iter().map(row).collect(), totals }
     }
 
-    pub(super) fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.rows.len()
     }
 
     /// The status with the selected tables, and with the totals of a survey that is this old.
-    pub(super) fn overview(&self, selection: &TableSelection, surveyed_ms_ago: u64) -> Pipeline {
+    pub(crate) fn overview(&self, selection: &TableSelection, surveyed_ms_ago: u64) -> Pipeline {
         let find = selection.find.as_deref().unwrap_or_default().to_lowercase();
         let is_selected = |row: &&Row| {
             selection.state.as_ref().is_none_or(|state| *state == row.state) && row.lowercase_name.contains(&find)
@@ -112,15 +112,16 @@ fn state(table: &TableStatus) -> String {
 /// Tables with a fault of their own come first, also while a pause gives all of them one state.
 fn rank(table: &TableStatus, has_failing_view: bool) -> (bool, u8, bool) {
     let standing = &table.standing;
-    let is_troubled = has_failing_view
+    let has_fault = has_failing_view
         || table.verdict == Some(Verdict::Different)
         || standing.is_out_of_date()
         || standing.reasons.iter().any(|reason| reason.stops_table());
 
-    (!(is_troubled && is_active(table)), standing.urgency(), standing.complete_until_ms.is_some())
+    (!(has_fault && is_active(table)), standing.urgency(), standing.complete_until_ms.is_some())
 }
 
-fn totals(tables: &[TableStatus]) -> TableTotals {
+/// `topics` are those that exist, in order.
+fn totals(tables: &[TableStatus], topics: &[String]) -> TableTotals {
     let mut states = BTreeMap::new();
     for table in tables {
         *states.entry(state(table)).or_default() += 1;
@@ -134,6 +135,9 @@ fn totals(tables: &[TableStatus]) -> TableTotals {
     let is_unverified =
         |table: &&TableStatus| table.verdict.is_none() && (last_proof.is_none() || table.equal_at_ms < last_proof);
 
+    // A table that has never had a row has no topic, and no copy to compare.
+    let has_copy = |table: &&TableStatus| table.topic.as_ref().is_some_and(|topic| topics.binary_search(topic).is_ok());
+
     TableTotals {
         tables: tables.len(),
         states,
@@ -141,7 +145,7 @@ fn totals(tables: &[TableStatus]) -> TableTotals {
         complete: times().count(),
         current_as_of_ms: times().min(),
         age_ms: active().filter_map(|table| table.age_ms).max(),
-        unverified: active().filter(is_unverified).count(),
+        unverified: active().filter(has_copy).filter(is_unverified).count(),
         ..TableTotals::default()
     }
 }
@@ -189,13 +193,22 @@ mod tests {
     }
 
     #[test]
-    fn troubled_and_uncaptured_tables_come_first_and_all_are_counted() {
+    fn faulty_and_uncaptured_tables_come_first_and_all_are_counted() {
         let (names, totals) = select(4, None, None);
 
         assert_eq!(names, ["Keyless", "t70", "t80", "t00"]);
         assert_eq!((totals.tables, totals.selected, totals.complete, totals.failing_views), (101, 101, 100, 1));
         assert_eq!(totals.current_as_of_ms, Some(1000));
         assert_eq!((totals.topics, totals.topic_prefix.as_str()), (4, "shop."));
+    }
+
+    #[test]
+    fn only_a_table_with_a_copy_can_lack_a_verification() {
+        let table =
+            |topic: &str, verdict| TableStatus { topic: Some(topic.to_owned()), verdict, ..TableStatus::default() };
+        let tables = [table("equal", Some(Verdict::Equal)), table("resynchronized", None), table("empty", None)];
+
+        assert_eq!(totals(&tables, &["equal".to_owned(), "resynchronized".to_owned()]).unverified, 1);
     }
 
     #[test]
