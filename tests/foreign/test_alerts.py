@@ -168,9 +168,10 @@ def test_the_chat_has_one_message_for_each_incident_of_a_pipeline(daemons: Any, 
 
         (daemon.directory / "out").rename(daemon.directory / "moved")
         pg.sql("INSERT INTO copy.t VALUES (2)")
-        expect_text("lake")
+        expect_text("(?s)does not find the files.*levada connectors restart lake")
         shutil.rmtree(daemon.directory / "out", ignore_errors=True)
         (daemon.directory / "moved").rename(daemon.directory / "out")
+        assert cli(daemon, "connectors", "restart", "lake").returncode == 0
         expect_text("resolved")
 
         pipe.stop()

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{control::Health, explanation::explain, v1::Problem};
 use levada_connect::{herder::Placement, kinds::RESTARTED};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use levada_env::time::Duration;
 use levada_monitor::health::CauseKind;
 use levada_table_sync::{
@@ -240,7 +240,10 @@ fn one_cause_is_one_message() {
         of_cluster(ClusterRole::UnderReplicated, false),
     ];
 
-    for seen in [stops, seen(&halted, &[]), seen(&halted, &lost_node)] {
+    let mismatch = Diagnostic::stalled("no files").with_kind(DiagnosticKind::new("target_mismatch", Impact::None));
+    let lost_folder = seen(&[health("lake", &[stop(0), (CauseKind::Reported, mismatch)], &[])], &[]);
+
+    for seen in [stops, lost_folder, seen(&halted, &[]), seen(&halted, &lost_node)] {
         assert_eq!(World::new().pass(HOUR, &seen), [Status::Firing]);
     }
     assert_eq!(sightings::of_cluster(&lost_node)[0].notice.summary, "OfflineNodes.");

@@ -2,7 +2,7 @@
 
 use super::report::{
     AWAITING_RESUMPTION, BUCKET_MISSING, CONVERTER_MISMATCH, DISK_FULL, RETRYING_REJECTION, ROWS_SKIPPED, Report,
-    SKIPPED_RECORDS, SLOT_LOST, SLOT_UNWATCHED,
+    SKIPPED_RECORDS, SLOT_LOST, SLOT_UNWATCHED, TARGET_MISMATCH,
 };
 use crate::v1::Level;
 use levada_connector_api::{Action, Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables, Severity};
@@ -134,6 +134,10 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
         CONVERTER_MISMATCH => cause.is_at_unreadable_record(),
         SLOT_LOST => cause.kind_name() == AWAITING_RESUMPTION,
         SKIPPED_RECORDS => cause.kind_name() == ROWS_SKIPPED,
+        // The write that first misses a lost folder stops its table.
+        _ if symptom.is_stop() && cause.kind_name() == TARGET_MISMATCH => {
+            other.topic.is_none() || other.topic == own.topic
+        }
         _ if symptom.is_stop() => stops_all_tables(cause),
         _ if own.kind == DiagnosticKind::TABLE_NOT_CAPTURED => {
             STOPPING_RULES.contains(&cause.kind_name()) && own.key == other.key
