@@ -157,6 +157,7 @@ def test_a_database_reaches_parquet_files(lake, empty, shop):
     check_layout(empty, "first-files")
 
     page.get_by_role("link", name="shop-sink").click()
+    expect(page.locator("main h1")).to_have_text("shop-sink")
     wait_for_rows(views_of(page), [(1, Decimal("19.90"), None), (2, Decimal(6), "gift")], "orders")
 
     page.get_by_label("Rows to show").select_option("versions")

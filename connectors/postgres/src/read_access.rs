@@ -36,6 +36,8 @@ pub(crate) struct RestrictedTable {
     pub id: TableId,
     /// `None` if a policy shows all rows.
     pub denial: Option<Denial>,
+    /// Whether its policies hide rows from the role, or will once the role may read it.
+    pub hides_rows: bool,
 }
 
 /// The statements after which the transaction's queries return all rows of a table, or fail. They return no row, and fail
@@ -76,7 +78,7 @@ pub(crate) async fn denial(sql: &Sql, table: &str) -> Result<Option<Denial>> {
 async fn select(sql: &Sql, condition: &str) -> Result<Vec<RestrictedTable>> {
     let may_read = "has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT')";
     let query = format!(
-        "SELECT c.oid, nspname, relname, {may_read}, {HAS_OPEN_POLICY} \
+        "SELECT c.oid, nspname, relname, {may_read}, row_security_active(c.oid) AND NOT ({HAS_OPEN_POLICY}) \
          FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE {condition} AND relkind IN ('r', 'p') \
          AND (relrowsecurity AND row_security_active(c.oid) OR NOT ({may_read}))"
     );
@@ -84,14 +86,15 @@ async fn select(sql: &Sql, condition: &str) -> Result<Vec<RestrictedTable>> {
     let mut tables = Vec::new();
     for row in sql.rows("the role's access to tables can't be checked", &query).await? {
         let id = TableId { schema: text(&row, 1)?.to_owned(), name: text(&row, 2)?.to_owned() };
+        let hides_rows = row.get(4) == Some("t");
         let denial = if row.get(3) != Some("t") {
             Some(Denial::NoPrivilege)
-        } else if row.get(4) != Some("t") {
+        } else if hides_rows {
             Some(Denial::HiddenRows)
         } else {
             None
         };
-        tables.push(RestrictedTable { oid: number(&row, 0)?, id, denial });
+        tables.push(RestrictedTable { oid: number(&row, 0)?, id, denial, hides_rows });
     }
     Ok(tables)
 }

@@ -9,7 +9,7 @@ use crate::{
     net::Sql,
     preparation::Access,
     provider::Provider,
-    read_access::{Denial, restricted_tables},
+    read_access::restricted_tables,
     table_reports::{TableProblem, reports, transaction},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
@@ -281,7 +281,7 @@ async fn tables(sql: &Sql, mut listed: Vec<(u32, TableId)>, filters: &Filters) -
 
 async fn with_hidden_rows(sql: &Sql, tables: &[TableFacts]) -> Result<Vec<TableId>> {
     let restricted = restricted_tables(sql, None).await?;
-    let hidden = restricted.iter().filter(|table| table.denial == Some(Denial::HiddenRows));
+    let hidden = restricted.iter().filter(|table| table.hides_rows);
     let found: BTreeSet<_> = hidden.map(|table| (&*table.id.schema, &*table.id.name)).collect();
 
     let is_found = |table: &&TableFacts| table.readable && found.contains(&(&*table.id.schema, &*table.id.name));

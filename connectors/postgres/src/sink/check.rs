@@ -12,7 +12,6 @@ use levada_connector_jdbc::sink::{
     KeyNames,
     check::{Checks, Level, finding},
     database::Database,
-    mirror,
     naming::TableName,
 };
 use levada_table_sync::setup::survey::SourceTable;
@@ -91,7 +90,7 @@ impl Checks for Postgres {
 
 /// The reports on the other mirrors that have copies of these tables.
 pub(crate) fn rival_mirrors(config: &Config, tables: &[SourceTable]) -> Vec<Diagnostic> {
-    mirror::rival_mirrors::<Postgres>(config, tables)
+    levada_connector_jdbc::sink::rival_mirrors::<Postgres>(config, tables)
 }
 
 fn setup(key: &str, message: String, remedy: Remedy) -> Diagnostic {

@@ -18,7 +18,7 @@ use levada_connector_jdbc::{
         check::Checks,
         database::Database,
         declared::{losses, lost_default_collation},
-        mirror::rival_mirrors,
+        rival_mirrors,
         route::target_name,
     },
 };

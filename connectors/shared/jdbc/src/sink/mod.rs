@@ -52,6 +52,7 @@ mod refills;
 mod retired;
 pub mod retirement;
 pub mod retry;
+mod rivals;
 pub mod route;
 mod session;
 mod shared_tables;
@@ -69,3 +70,4 @@ pub use config::{ColumnTypes, FieldFilter, InsertMode, MirrorSettings, PkMode, S
 pub(super) use connector::JdbcSink;
 pub use connector::{EntryPoints, SinkDriver};
 pub use dialect::{Dialect, KeyNames};
+pub use rivals::rival_mirrors;

@@ -17,9 +17,7 @@ export function endOf(plugins, all, options) {
   return new End({ ...options, systems });
 }
 
-/** `fetch` throws a `TypeError` if it gets no response. */
-const explained = error =>
-  error instanceof TypeError ? `The node did not respond (${error.message}). Your input is kept, so try again.` : error.message;
+const explained = error => error.isUnanswered ? "The node did not respond. Your input is kept, so try again." : error.message;
 
 export async function show({ main, life, parts: [id] }) {
   const job = JOBS[id];

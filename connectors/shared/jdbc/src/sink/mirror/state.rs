@@ -193,7 +193,7 @@ impl Store {
             .any(|own| own.name == name.name && schema(own) == schema(name))
     }
 
-    pub(super) async fn exists<D: Mirroring>(
+    pub(in crate::sink) async fn exists<D: Mirroring>(
         &self,
         database: &D,
         connection: &mut D::Connection,
@@ -283,7 +283,7 @@ impl Store {
     }
 
     /// The report on a sink with this name and another id that has tables here.
-    pub(super) async fn namesake<D: Mirroring>(
+    pub(in crate::sink) async fn namesake<D: Mirroring>(
         &self,
         connection: &mut D::Connection,
     ) -> DriverResult<Option<Diagnostic>, D> {
@@ -300,7 +300,7 @@ impl Store {
     }
 
     /// Each table that another connector has claimed, as its name in SQL and that connector.
-    pub(super) async fn foreign_claims<D: Mirroring>(
+    pub(in crate::sink) async fn foreign_claims<D: Mirroring>(
         &self,
         connection: &mut D::Connection,
     ) -> DriverResult<Vec<[String; 2]>, D> {
@@ -313,7 +313,7 @@ impl Store {
     }
 
     /// The statement that ends all claims of a connector.
-    pub(super) fn forget_all_sql<D: Mirroring>(&self, connection: &D::Connection, connector: &str) -> String {
+    pub(in crate::sink) fn forget_all_sql<D: Mirroring>(&self, connection: &D::Connection, connector: &str) -> String {
         format!("DELETE FROM {};", self.rows::<D>(connection, connector, None))
     }
 

@@ -1,14 +1,13 @@
 //! Finds the other mirrors that have tables which a sink is about to write. Nothing is changed.
 
 use super::{
-    driver::Mirroring,
-    state::{Store, quoted, read_retirement},
+    Dialect,
+    check::Checks,
+    database::DriverResult,
+    mirror::{Mirroring, Store, quoted, read_retirement},
+    route::target_name,
 };
-use crate::{
-    Backend,
-    runtime::run_check,
-    sink::{Dialect, check::Checks, database::DriverResult, route::target_name},
-};
+use crate::{Backend, runtime::run_check};
 use levada_connector_api::{Config, Diagnostic, Remedy};
 use levada_table_sync::setup::survey::SourceTable;
 use std::collections::BTreeMap;
