@@ -431,10 +431,10 @@ def test_a_table_that_would_stop_holds_the_step_until_the_script_has_run(lake, e
     expect(script).to_contain_text("THE ROLE CAN THEN READ", timeout=PATIENCE_MS)
     run_script(shop.port, "postgres", script.text_content())
 
-    # These obstacles do not keep a connector from being created.
+    # This would not keep the connector from being created.
     shop.sql("ALTER ROLE reader NOBYPASSRLS")
     is_stopped_by(page, "The database is not prepared yet")
-    expect(page.locator(".reports .effects")).to_contain_text("row-level security may hide rows of public.orders")
+    expect(page.locator(".reports .effects")).to_contain_text('row-level security may hide rows of "public"."orders"')
     expect(script).to_contain_text("BYPASSRLS", timeout=PATIENCE_MS)
     run_script(shop.port, "postgres", script.text_content())
 
@@ -633,6 +633,11 @@ def test_mariadb_reaches_a_rest_catalog(empty, tmp_path, request):
         create(page)
         expect(page.get_by_label("Target shop-sink")).to_contain_text("Complete until", timeout=PATIENCE_MS)
         catalog = warehouse.catalog()
-        (table,) = [name for namespace in catalog.list_namespaces() for name in catalog.list_tables(namespace)]
+
+        def tables(namespace):
+            inner = [table for child in catalog.list_namespaces(namespace) for table in tables(child)]
+            return inner + (catalog.list_tables(namespace) if namespace else [])
+
+        (table,) = levada.wait_for(lambda: tables(()), 120, "the catalog has the table")
         assert catalog.load_table(table).scan().to_arrow()["code"].to_pylist() == [7]
         wait_until_healthy(empty, "shop", "shop-sink")
