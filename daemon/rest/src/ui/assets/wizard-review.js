@@ -7,7 +7,7 @@ import { paged } from "./pager.js";
 const FATES = { excluded: "is left out", masked: "is masked" };
 
 const list = (items, line) => paged(h("ul.effects", { tabindex: "0" }), items, item => h("li", {}, line(item)));
-const part = (title, ...content) => h("section.pad.detail", { "aria-label": title }, h("h3", {}, title), content);
+const part = (title, ...content) => h("section.pad", { "aria-label": title }, h("h3", {}, title), content);
 
 /** An end's system, and what was entered for it. */
 const place = end => h("dl.pairs", {},
@@ -42,7 +42,7 @@ export function reviewStep(wizard, { action, summarize, create }) {
   function notesOf(end) {
     // The sink's topics appear only once the source runs.
     const findings = end.findings.filter(({ key }) => !source || !["topics", "topics.regex"].includes(key));
-    const title = finding => h("summary.clip", {}, withCode(finding.summary ?? finding.message));
+    const title = finding => h("summary.clip.sentence", {}, withCode(finding.summary ?? finding.message));
     const recheck = () => wizard.run(() => end.test(wizard.signal).then(load));
     return findings.map(finding => h("details", {}, title(finding), end.render(finding, recheck)));
   }

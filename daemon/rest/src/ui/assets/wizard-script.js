@@ -82,7 +82,7 @@ export function scriptCard({ source, saved }, about, inspect) {
     if (prepares) parts.push((await post(query("/v1/drafts/preparation", chosen), config)).sql);
 
     const sql = parts.join("\n\n");
-    const reasons = needed.map(finding => h("li", {}, h("span.clip", {}, withCode(finding.summary ?? finding.message))));
+    const reasons = needed.map(finding => h("li", {}, h("span.clip.sentence", {}, withCode(finding.summary ?? finding.message))));
     const content = [
       copyable(sql, "Copy SQL", h("button", { type: "button", onclick: () => save("prepare.sql", "application/sql", sql) }, "Download")),
       needed.length > 0 && h("details", {}, h("summary", {}, "Why it is needed"), h("ul.effects", {}, reasons)),
