@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 pub(super) const MAX_CHAT_TEXT: usize = 2000;
 /// The characters of a summary that fit that limit even if all need escaping.
 const SHORT_SUMMARY: usize = 200;
+/// Each line of a card costs about 70 bytes. Further lines of a paragraph stay in one block.
+const MAX_CARD_LINES: usize = 40;
 const ZERO_WIDTH_SPACE: char = '\u{200b}';
 
 /// The body of a request. `node_url` is the address of the worker's REST API.
@@ -110,12 +112,13 @@ fn slack(message: &Message, link: &str) -> Value {
 /// A text that mentions nobody, has no link in Slack's syntax, and cannot end a code block.
 fn inert(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
-    for character in text.chars() {
+    for (index, character) in text.char_indices() {
         match character {
             '&' => safe.push_str("&amp;"),
             '<' => safe.push_str("&lt;"),
             '>' => safe.push_str("&gt;"),
-            '@' => safe.extend(['@', ZERO_WIDTH_SPACE]),
+            // MySQL's 'user'@'host' is no mention, and must stay as it is for those who copy a command.
+            '@' if !text[index + 1..].starts_with(['\'', '"', '`']) => safe.extend(['@', ZERO_WIDTH_SPACE]),
             '`' if safe.ends_with("``") => safe.extend([ZERO_WIDTH_SPACE, '`']),
             other => safe.push(other),
         }
@@ -128,9 +131,12 @@ fn teams(message: &Message, link: &str) -> Value {
     let color = if message.status == Status::Firing { "Attention" } else { "Good" };
     let heading = json!({ "type": "TextBlock", "text": title(message), "weight": "Bolder", "color": color });
 
-    let paragraph = |text: String| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text }] });
-    let paragraphs = paragraphs(message).into_iter().chain([footer(message)]).map(paragraph);
-    let blocks: Vec<_> = [heading].into_iter().chain(paragraphs).collect();
+    // Teams does not break a line within a block, so a command would run into the next sentence.
+    let paragraphs: Vec<_> = paragraphs(message).into_iter().chain([footer(message)]).collect();
+    let lines = paragraphs.iter().flat_map(|text| text.splitn(MAX_CARD_LINES, '\n')).filter(|line| !line.is_empty());
+
+    let block = |text: &str| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text }] });
+    let blocks: Vec<_> = [heading].into_iter().chain(lines.map(block)).collect();
 
     json!({
         "type": "message",

@@ -19,6 +19,10 @@ const OVERDUE: Duration = Duration::from_secs(2 * 3600);
 const HOLD_DELAYS: u32 = 5;
 const MIN_HOLD: Duration = Duration::from_secs(10);
 const REPEAT_MS: i64 = 24 * 3600 * 1000;
+/// A problem that keeps spreading is sent at most this often.
+const SPREAD_MS: i64 = 3600 * 1000;
+/// An alert that has reached this many tables notices no further one (invariant 9).
+const MAX_EXTENT: usize = 1000;
 /// The limit on alerts, which accumulate while the receiver is unavailable (invariant 9).
 pub(super) const MAX_ALERTS: usize = 500;
 
@@ -31,12 +35,15 @@ pub(super) struct Alert {
     notice: Notice,
     /// The natures that its messages have described.
     natures: BTreeSet<String>,
+    /// What its problem had reached at the times of its messages.
+    extent: BTreeSet<u64>,
     /// When the receiver has accepted its latest `firing` message. `None` while one is due.
     delivered_ms: Option<i64>,
     /// Whether its `resolved` message is due after that.
     has_ended: bool,
+    /// The subjects without a sighting, each with the time for which it has had none.
     #[serde(skip)]
-    absent_for: Duration,
+    absent_for: BTreeMap<Subject, Duration>,
     /// The failed attempts to deliver its next message.
     #[serde(skip)]
     failures: u32,
@@ -46,7 +53,46 @@ impl Alert {
     fn fire(&mut self, sighting: &Sighting) {
         self.notice = sighting.notice.clone();
         self.natures.extend(sighting.nature.clone());
+        self.cover(sighting);
         self.delivered_ms = None;
+    }
+
+    fn cover(&mut self, sighting: &Sighting) {
+        let further: Vec<_> = sighting.extent.difference(&self.extent).copied().collect();
+        self.extent.extend(further.into_iter().take(MAX_EXTENT.saturating_sub(self.extent.len())));
+    }
+
+    fn new_nature(&self, sighting: &Sighting) -> Option<News> {
+        sighting.nature.clone().filter(|nature| !self.natures.contains(nature)).map(News::Nature)
+    }
+
+    fn new_extent(&self, sighting: &Sighting) -> Option<News> {
+        let further = sighting.extent.difference(&self.extent).next();
+        further.filter(|_| self.extent.len() < MAX_EXTENT).copied().map(News::Extent)
+    }
+
+    /// Each subject ends by itself, so that its next problem gets an alert of its own while the others last.
+    fn age(&mut self, present: &BTreeSet<&Subject>, starting: &BTreeSet<String>, elapsed: Duration, hold: Duration) {
+        for subject in &self.subjects {
+            if present.contains(subject) || starting.contains(&subject.connector) {
+                self.absent_for.remove(subject);
+            } else {
+                *self.absent_for.entry(subject.clone()).or_default() += elapsed;
+            }
+        }
+
+        // A problem that returns before its end was delivered continues. Otherwise `resolved` would be the last message.
+        if self.subjects.iter().any(|subject| present.contains(subject)) {
+            self.has_ended = false;
+        }
+
+        let may_last = |subject: &Subject| self.absent_for.get(subject).is_none_or(|absent| *absent < hold);
+        if self.subjects.iter().any(may_last) {
+            self.subjects.retain(may_last);
+            self.absent_for.retain(|_, absent| *absent < hold);
+        } else {
+            self.has_ended = true;
+        }
     }
 
     fn is_open_for(&self, sighting: &Sighting) -> bool {
@@ -54,13 +100,20 @@ impl Alert {
     }
 }
 
-/// A problem, or a new nature of one, that has yet to last long enough.
+/// Why an open alert should be sent again.
+#[derive(PartialEq, Eq)]
+enum News {
+    Nature(String),
+    Extent(u64),
+}
+
+/// A problem, or news of one, that has yet to last long enough.
 struct Watch {
     subjects: BTreeSet<Subject>,
     urgency: Urgency,
     offline_nodes: Vec<i32>,
     /// Set if the problem already has an alert.
-    new_nature: Option<String>,
+    news: Option<News>,
     since_ms: i64,
     present_for: Duration,
     absent_for: Duration,
@@ -101,10 +154,12 @@ impl Ledger {
         for sighting in seen.sightings.iter().filter(|sighting| sighting.urgency != Urgency::Never) {
             let is_repeated = sighting.subjects.iter().any(|subject| handled.contains(subject));
             handled.extend(&sighting.subjects);
-            if !is_repeated {
-                self.follow(sighting, elapsed, now_ms);
-            }
+            self.follow(sighting, is_repeated, elapsed, now_ms);
         }
+    }
+
+    fn hold(&self) -> Duration {
+        self.delay.saturating_mul(HOLD_DELAYS).max(MIN_HOLD)
     }
 
     /// Ends the alerts and the watches whose problems have been absent for long enough.
@@ -112,36 +167,49 @@ impl Ledger {
         let present: BTreeSet<_> =
             seen.sightings.iter().flat_map(|sighting| sighting.subjects.iter().chain(&sighting.symptoms)).collect();
 
-        let hold = self.delay.saturating_mul(HOLD_DELAYS).max(MIN_HOLD);
+        let hold = self.hold();
         for alert in self.alerts.values_mut() {
-            let may_last = |subject: &Subject| present.contains(subject) || seen.starting.contains(&subject.connector);
-            alert.absent_for =
-                if alert.subjects.iter().any(may_last) { Duration::ZERO } else { alert.absent_for + elapsed };
-            alert.has_ended |= alert.absent_for >= hold;
+            alert.age(&present, &seen.starting, elapsed, hold);
         }
 
         self.watches.retain_mut(|watch| {
-            let is_present = watch.subjects.iter().any(|subject| present.contains(subject));
+            let is_present = match &watch.news {
+                Some(News::Extent(part)) => seen.sightings.iter().any(|sighting| sighting.extent.contains(part)),
+                _ => watch.subjects.iter().any(|subject| present.contains(subject)),
+            };
             watch.absent_for = if is_present { Duration::ZERO } else { watch.absent_for + elapsed };
             is_present || watch.absent_for < self.delay
         });
     }
 
-    fn follow(&mut self, sighting: &Sighting, elapsed: Duration, now_ms: i64) {
-        let mut new_nature = None;
+    /// Of a sighting that repeats the subject of another, only the extent counts.
+    fn follow(&mut self, sighting: &Sighting, is_repeated: bool, elapsed: Duration, now_ms: i64) {
+        let hold_ms = i64::try_from(self.hold().as_millis()).unwrap_or(i64::MAX);
+
+        let mut news = None;
         if let Some(alert) = self.alerts.values_mut().find(|alert| alert.is_open_for(sighting)) {
-            alert.subjects.extend(sighting.subjects.iter().cloned());
-            if alert.delivered_ms.is_some_and(|delivered_ms| now_ms - delivered_ms >= REPEAT_MS) {
-                alert.fire(sighting);
+            if !is_repeated {
+                alert.subjects.extend(sighting.subjects.iter().cloned());
+                if alert.delivered_ms.is_some_and(|delivered_ms| now_ms - delivered_ms >= REPEAT_MS) {
+                    alert.fire(sighting);
+                }
+                news = alert.new_nature(sighting);
             }
 
-            new_nature = sighting.nature.clone().filter(|nature| !alert.natures.contains(nature));
-            if new_nature.is_none() {
+            match alert.delivered_ms.map(|delivered_ms| now_ms - delivered_ms) {
+                // One cause does not reach all of its tables at the same moment.
+                Some(age_ms) if age_ms < hold_ms => alert.cover(sighting),
+                Some(age_ms) if age_ms >= SPREAD_MS => news = news.or_else(|| alert.new_extent(sighting)),
+                _ => {}
+            }
+            if news.is_none() {
                 return;
             }
+        } else if is_repeated {
+            return;
         }
 
-        let Some(since_ms) = self.watch(sighting, new_nature, elapsed, now_ms) else { return };
+        let Some(since_ms) = self.watch(sighting, news, elapsed, now_ms) else { return };
         match self.alerts.values_mut().find(|alert| alert.is_open_for(sighting)) {
             Some(alert) => alert.fire(sighting),
             None => self.open(sighting, since_ms),
@@ -149,13 +217,7 @@ impl Ledger {
     }
 
     /// Counts the time of a problem. Once it has lasted long enough, returns when it began.
-    fn watch(
-        &mut self,
-        sighting: &Sighting,
-        new_nature: Option<String>,
-        elapsed: Duration,
-        now_ms: i64,
-    ) -> Option<i64> {
+    fn watch(&mut self, sighting: &Sighting, news: Option<News>, elapsed: Duration, now_ms: i64) -> Option<i64> {
         let wait = match sighting.urgency {
             Urgency::AtOnce => return Some(now_ms),
             Urgency::AfterDelay => self.delay,
@@ -165,7 +227,7 @@ impl Ledger {
         let is_same = |watch: &Watch| {
             watch.urgency == sighting.urgency
                 && watch.offline_nodes == sighting.offline_nodes
-                && watch.new_nature == new_nature
+                && watch.news == news
                 && !watch.subjects.is_disjoint(&sighting.subjects)
         };
         let mut watch = match self.watches.iter().position(is_same) {
@@ -177,7 +239,7 @@ impl Ledger {
                 subjects: BTreeSet::new(),
                 urgency: sighting.urgency,
                 offline_nodes: sighting.offline_nodes.clone(),
-                new_nature,
+                news,
                 since_ms: now_ms,
                 present_for: Duration::ZERO,
                 absent_for: Duration::ZERO,

@@ -2,6 +2,7 @@
 
 use super::notice::{Notice, Severity, shortened};
 use crate::v1::{DeletedConnector, Explanation, Level, Step, Subject};
+use const_fnv1a_hash::fnv1a_hash_str_64;
 use levada_connect::catalogue;
 use levada_connector_api::{Action, DiagnosticKind};
 use levada_telemetry::secrets;
@@ -43,6 +44,8 @@ pub(super) struct Sighting {
     pub symptoms: BTreeSet<Subject>,
     /// An open alert is sent again if its problem takes a nature that it has not had.
     pub nature: Option<String>,
+    /// The hashes of the tables, gaps or nodes that it has reached. An open alert is sent again for a further one.
+    pub extent: BTreeSet<u64>,
     pub urgency: Urgency,
     /// The time is counted separately for each such list, so that the steps of a rolling restart do not add up.
     pub offline_nodes: Vec<i32>,
@@ -128,13 +131,22 @@ pub(super) fn of_cluster(problems: &[ClusterProblem]) -> Vec<Sighting> {
             ..Notice::default()
         };
 
+        let offline_nodes = if aspect == AVAILABILITY { lead.offline_nodes.clone() } else { Vec::new() };
+        let extent = if lead.role == ClusterRole::LostRecords {
+            // Each sort of loss has its own advice, while the messages change as replicas are repaired.
+            related.iter().map(|problem| fnv1a_hash_str_64(&problem.advice)).collect()
+        } else {
+            offline_nodes.iter().map(|id| u64::from(id.unsigned_abs())).collect()
+        };
+
         Sighting {
             subjects: [of_no_connector(aspect)].into(),
             // A disk that has become full is no longer listed as filling.
             symptoms: (lead.role == ClusterRole::Disk).then(|| of_no_connector(DISK_SPACE)).into_iter().collect(),
             nature: (urgency == Urgency::AfterDelay).then(|| format!("{:?} {}", lead.role, severity.name())),
+            extent,
             urgency,
-            offline_nodes: if aspect == AVAILABILITY { lead.offline_nodes.clone() } else { Vec::new() },
+            offline_nodes,
             notice: publishable(notice),
         }
     };
@@ -197,6 +209,7 @@ pub(super) fn of_problem(problem: &Explanation, pipeline: Option<&str>, is_clust
         subjects: traits.subjects.clone(),
         symptoms: traits.symptoms.clone(),
         nature: traits.nature.clone(),
+        extent: traits.extent.iter().map(|part| fnv1a_hash_str_64(part)).collect(),
         urgency,
         offline_nodes: Vec::new(),
         notice: publishable(notice),
@@ -222,6 +235,7 @@ pub(super) fn of_deleted(deleted: &DeletedConnector) -> Option<Sighting> {
         subjects: [Subject { connector: deleted.name.clone(), aspect: "left_slot".to_owned() }].into(),
         symptoms: BTreeSet::new(),
         nature: None,
+        extent: BTreeSet::new(),
         urgency: Urgency::AfterDelay,
         offline_nodes: Vec::new(),
         notice: publishable(notice),

@@ -271,6 +271,94 @@ fn an_outage_of_a_store_is_one_message_while_it_spreads_to_three_sinks() {
     assert!(world.received[0].notice.summary.contains("s3://lake"));
 }
 
+fn stopped(tables: &[&str]) -> Observation {
+    let stop = |table: &&str| {
+        let report = Diagnostic::degraded("rejected").with_kind(DiagnosticKind::TABLE_STOPPED);
+        (CauseKind::Reported, report.with_table(*table))
+    };
+    seen(&[health("lake", &tables.iter().map(stop).collect::<Vec<_>>(), &[])], &[])
+}
+
+#[test]
+fn an_open_alert_is_sent_again_for_a_further_table_at_most_hourly() {
+    let mut world = World::new();
+    assert_eq!(world.pass(65, &stopped(&["a"])), [Status::Firing]);
+    assert_eq!(world.pass(2 * HOUR, &stopped(&["a", "b"])), NONE);
+
+    // Brief stops do not add up.
+    for _ in 0..5 {
+        assert_eq!(world.pass(40, &stopped(&["a", "b", "c"])), NONE);
+        assert_eq!(world.pass(120, &stopped(&["a", "b"])), NONE);
+    }
+
+    world.restart();
+    assert_eq!(world.pass(600, &stopped(&["a", "b", "c"])), [Status::Firing]);
+    assert_eq!(world.received[1].notice.tables, ["a", "b", "c"]);
+
+    assert_eq!(world.pass(HOUR / 2, &stopped(&["a", "b", "c", "d"])), NONE);
+    assert_eq!(world.pass(HOUR / 2, &stopped(&["a", "b", "c", "d"])), [Status::Firing]);
+}
+
+#[test]
+fn an_undismissed_gap_or_an_offline_node_does_not_hide_the_next_one() {
+    let gaps = |count: i32| {
+        let gap = |number| {
+            let report = Diagnostic::degraded("gone").with_kind(DiagnosticKind::GAP).observed(format!("{number}"));
+            (CauseKind::LostRecords, report)
+        };
+        seen(&[health("shop", &(0..count).map(gap).collect::<Vec<_>>(), &[])], &[])
+    };
+    let offline = |count: i32| {
+        let offline_nodes = (0..count).collect();
+        seen(&[], &[ClusterProblem { offline_nodes, ..of_cluster(ClusterRole::OfflineNodes, false) }])
+    };
+
+    for (first, second, wait) in [(gaps(1), gaps(2), 5), (offline(1), offline(2), 65)] {
+        let mut world = World::new();
+        assert_eq!(world.pass(2 * HOUR, &first), [Status::Firing]);
+        assert_eq!(world.pass(wait, &second), [Status::Firing]);
+        assert_eq!(world.pass(2 * HOUR, &second), NONE);
+    }
+}
+
+fn unreachable(name: &str) -> Health {
+    let report = EndpointFault::Unavailable.mark(Diagnostic::degraded("timed out"));
+    let mut sink = health(name, &[(CauseKind::Retrying, report)], &[]);
+    sink.circumstances.address = Some("s3://lake".to_owned());
+    sink
+}
+
+#[test]
+fn a_connector_that_has_recovered_from_a_shared_outage_gets_a_new_alert() {
+    let mut world = World::new();
+    assert_eq!(world.pass(HOUR, &seen(&["a", "b"].map(unreachable), &[])), [Status::Firing]);
+    assert_eq!(world.pass(HOUR, &seen(&[unreachable("a")], &[])), NONE);
+
+    let hung = health("b", &[(CauseKind::Hung, Diagnostic::degraded("put hangs"))], &[]);
+    assert_eq!(world.pass(HOUR, &seen(&[unreachable("a"), hung], &[])), [Status::Firing]);
+    assert_eq!(world.received[1].notice.connector.as_deref(), Some("b"));
+}
+
+#[test]
+fn a_problem_that_returns_before_its_end_is_delivered_is_not_resolved() {
+    let mut world = World::new();
+    assert_eq!(world.pass(65, &retrying()), [Status::Firing]);
+
+    world.is_receiver_up = false;
+    world.pass(HOUR, &quiet());
+    world.pass(HOUR, &retrying());
+
+    world.is_receiver_up = true;
+    assert_eq!(world.pass(HOUR, &retrying()), NONE);
+    assert_eq!(world.pass(HOUR, &quiet()), [Status::Resolved]);
+}
+
+#[test]
+fn an_offline_partition_does_not_hide_the_outage_of_an_endpoint() {
+    let seen = seen(&[unreachable("a")], &[of_cluster(ClusterRole::UnavailablePartitions, true)]);
+    assert_eq!(World::new().pass(HOUR, &seen), [Status::Firing, Status::Firing]);
+}
+
 #[test]
 fn a_rolling_restart_is_silent_and_a_full_disk_resolves_no_filling_one() {
     let only = |role, is_critical| seen(&[], &[of_cluster(role, is_critical)]);
@@ -353,6 +441,17 @@ fn names_stay_text_and_every_message_fits_its_service() {
         assert_eq!(pagerduty["routing_key"], "k");
         assert!(pagerduty["payload"]["summary"].as_str().unwrap().chars().count() <= 1024);
     }
+}
+
+#[test]
+fn a_command_can_be_copied_from_a_chat() {
+    let sql = "GRANT SELECT ON shop.* TO 'levada'@'%';";
+    let seen = with_cause(CauseKind::Reported, Diagnostic::degraded("denied").with_remedy(Remedy::sql("Run", sql)));
+    assert!(rendered(&seen, Format::Slack)["text"].as_str().unwrap().contains(sql));
+
+    let teams = rendered(&seen, Format::Teams);
+    let blocks = teams["attachments"][0]["content"]["body"].as_array().unwrap();
+    assert!(blocks.iter().any(|block| block["inlines"][0]["text"].as_str().map(str::trim) == Some(sql)));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::v1::{Subject, Traits};
 use levada_connect::{catalogue, kinds::DISK_FULL};
-use levada_connector_api::{DiagnosticKind, Impact, Instead};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Instead};
 use levada_monitor::health::CauseKind;
 use levada_table_sync::{EndpointFault, kinds::NOT_CURRENT};
 
@@ -48,6 +48,7 @@ pub(super) fn of(group: &Group<'_>) -> Traits {
         subjects: group.leads().map(subject).collect(),
         symptoms: group.reports().map(subject).collect(),
         nature: nature(lead),
+        extent: group.leads().filter_map(part_of_extent).collect(),
         is_restart: lead.kind_name() == RESTARTED,
         is_being_repaired: group.leads().all(Report::is_being_repaired),
         is_urgent: is_loss(lead) || lead.diagnostic.kind.impact() == Impact::DatabaseHarm,
@@ -81,6 +82,18 @@ fn nature(report: &Report<'_>) -> Option<String> {
     Some(nature.to_owned())
 }
 
+/// Many kinds have a new occurrence for each record, so only those of gaps and of harm to a database count.
+fn part_of_extent(report: &Report<'_>) -> Option<String> {
+    let Diagnostic { kind, table, topic, .. } = &report.diagnostic;
+
+    let part = match table.as_ref().or(topic.as_ref()) {
+        _ if is_whole_halt(report) => return None,
+        _ if *kind == DiagnosticKind::GAP || kind.impact() == Impact::DatabaseHarm => &report.id,
+        name => name?,
+    };
+    Some(format!("{} {part}", report.connector.name))
+}
+
 /// Whether data is lost or wrong, and no repair is about to begin.
 fn is_loss(report: &Report<'_>) -> bool {
     let kind = &report.diagnostic.kind;
@@ -96,8 +109,15 @@ fn is_loss(report: &Report<'_>) -> bool {
 fn may_follow_from_cluster(report: &Report<'_>) -> bool {
     use CauseKind::{ClusterUnavailable, Hung, NoProgress, Retrying};
 
+    // Only a restarted failure is attributed to the endpoint without evidence.
+    let circumstances = report.connector.circumstances;
+    let is_rejected = circumstances.is_password_rejected || circumstances.is_access_denied;
+    if is_rejected || (report.cause == Some(Retrying) && report.outage().is_some()) {
+        return false;
+    }
+
     matches!(report.cause, Some(ClusterUnavailable | Hung | NoProgress | Retrying))
-        || (report.cause == Some(CauseKind::Failed) && report.connector.circumstances.is_restarted)
+        || (report.cause == Some(CauseKind::Failed) && circumstances.is_restarted)
         || [DISK_FULL, NOT_CURRENT].contains(&report.diagnostic.kind)
 }
 

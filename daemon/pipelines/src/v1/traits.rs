@@ -21,6 +21,8 @@ pub struct Traits {
     pub(crate) symptoms: BTreeSet<Subject>,
     /// Distinguishes the problems of one subject that need different actions. One that may end by itself has none.
     pub(crate) nature: Option<String>,
+    /// The tables that it has reached, and its gaps. A halt has none, because it holds up all tables.
+    pub(crate) extent: BTreeSet<String>,
     /// Whether it only says that a task was restarted.
     pub(crate) is_restart: bool,
     pub(crate) is_being_repaired: bool,
