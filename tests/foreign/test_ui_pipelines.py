@@ -8,7 +8,7 @@ import pathlib
 import re
 import subprocess
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import duckdb
 import pytest
@@ -18,6 +18,7 @@ from playwright.sync_api import expect
 import connect
 import levada
 import postgres
+from test_openapi import Recorder
 from test_ui import CHART_SECONDS, View, browser, make_topic, view  # noqa: F401
 
 # ruff: noqa: F811

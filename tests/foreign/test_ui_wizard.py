@@ -612,7 +612,7 @@ def test_mariadb_reaches_minio(empty, emulators, tmp_path, request):
     expect(page.get_by_label("Written")).to_contain_text(store.bucket)
 
     create(page)
-    levada.wait_for(lambda: any(key.endswith(".parquet") for key in store.keys()), 120, "the sink has written an object")
+    levada.wait_for(lambda: any(key.endswith(".parquet") for key in store.keys("")), 120, "the sink has written an object")
     files = cloud_keys.download(store, tmp_path / "objects", "")
     assert duckdb.sql(f"SELECT code FROM '{files}/**/*.parquet' WHERE code IS NOT NULL").fetchall() == [(7,)]
     wait_until_healthy(empty, "shop", "shop-sink")
