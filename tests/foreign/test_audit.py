@@ -19,7 +19,7 @@ from test_changes_edges import Pipeline, cli
 from test_changes_iceberg import HISTORY
 from test_changes_repairs import changes, wait_until_complete
 from test_changes_restored import FILLER, ONLY_COPY, TABLE, copy_data, grow_log, restore
-from test_data_health import Page, expect_health, health, problems, run_remedy
+from test_data_health import Page, expect_health, problems, run_remedy
 
 # A day of the audit then takes five seconds.
 FAST = {"verify.audit.scale": "17280"}
