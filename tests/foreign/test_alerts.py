@@ -136,6 +136,22 @@ def test_a_cluster_sends_as_one_whichever_node_is_lost(tmp_path: Any) -> None:
 
 
 @pytest.mark.slow
+def test_a_cluster_without_connectors_sends_its_lost_node(tmp_path: Any) -> None:
+    with receiving() as receiver:
+        cluster = Cluster.of_identical(tmp_path, ["worker.alerts.delay.ms=8000", *receiver.settings()])
+        try:
+            for node in cluster.nodes.values():
+                node.spawn()
+            cluster.wait_until_whole()
+            levada.wait_for(lambda: receiver.heartbeats >= len(cluster.nodes), 60, cluster.logs)
+
+            cluster.kill(1)
+            assert "Offline nodes" in expect(receiver, 1, cluster.logs)["summary"]
+        finally:
+            cluster.end()
+
+
+@pytest.mark.slow
 def test_the_chat_has_one_message_for_each_incident_of_a_pipeline(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1);"
            "CREATE ROLE reader SUPERUSER LOGIN PASSWORD 'first-password'")

@@ -121,5 +121,6 @@ pub use schedule::{Batch, Check, Schedule, Step};
 pub use signal::{Receipt, ResyncSignal};
 pub use standing::{Content, Flow, Reason, TableStanding, condition, is_loss};
 pub use status::{LastEqual, SinkFacts, TableStatus};
+pub use survey::MAX_LOG_REPORTS;
 pub use table_index::{Feed, TableIndex, is_usual_topic, usual_topic};
 pub use wall_clock::WallClock;

@@ -21,7 +21,7 @@ use std::{
 };
 
 /// The reports on a source's change logs, which share one record (invariant 9).
-const MAX_LOG_REPORTS: usize = 300;
+pub const MAX_LOG_REPORTS: usize = 300;
 
 /// Lines that need no action, each with its connector.
 pub(crate) type News = BTreeSet<(String, String)>;

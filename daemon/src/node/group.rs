@@ -2,7 +2,7 @@
 //!
 //! A worker on an external cluster always joins. A single node runs its connectors without a group, so that they start
 //! at once. It joins when a second node or a brokerless worker appears. A node with a broker joins only once there is a
-//! connector.
+//! connector, unless it sends alerts.
 
 use super::log::Log;
 use crate::config::{Settings, keys};
@@ -46,13 +46,17 @@ impl Membership {
         let group_id = options.group_id.clone();
         let member = Arc::new(Member::new((log.transports)(CLIENT_ID), options, herder.clone()));
         let (running, broker, disk, marker) = (member.clone(), log.broker.clone(), env.disk.clone(), marker(settings));
+
+        // The group chooses who sends the alerts, and a cluster without connectors has problems too.
+        let sends_alerts = settings.get(keys::worker::ALERTS_URL).is_some_and(|url| !url.trim().is_empty());
+
         let task = tokio::spawn(async move {
             if let Some(broker) = broker {
                 if herder.view().workload().is_alone() {
                     wait_for_company(&broker, &group_id, disk, marker).await;
                 }
                 herder.view().wait_ready().await;
-                if herder.view().configured_tasks().is_empty() {
+                if !sends_alerts && herder.view().configured_tasks().is_empty() {
                     herder.assign(Workload::Waiting).await;
                     herder.view().wait_for_tasks(|tasks| !tasks.is_empty()).await;
                 }

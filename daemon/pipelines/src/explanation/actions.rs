@@ -1,6 +1,7 @@
 //! Chooses the recommended action of a problem, and lists the other choices.
 
 use super::{
+    endpoint::Endpoint,
     first_steps::first_step,
     grouping::{Group, for_all_tables},
     harm::gives_up_data,
@@ -8,7 +9,7 @@ use super::{
         APPLICATION_STOPPED, BUCKET_MISSING, CONVERTER_MISMATCH, DISK_FULL, EARLIER_ROWS, FILE_WAITS, LOST_HISTORY,
         RESTARTED, Report, SHARED_FOLDER, TARGET_MISMATCH,
     },
-    steps::{advice, command, dismissal, dismissing, edit, new_password, of_remedy, restart, running},
+    steps::{advice, command, dismissal, dismissing, edit, new_password, new_secret_key, of_remedy, restart, running},
 };
 use crate::v1::Step;
 use levada_connect::{
@@ -18,7 +19,10 @@ use levada_connect::{
 };
 use levada_connector_api::{Action, DiagnosticKind, Fix, Remedy};
 use levada_monitor::health::CauseKind;
-use levada_table_sync::kinds::{NEEDS_RESYNC, QUERY_CHANGED};
+use levada_table_sync::{
+    EndpointFault,
+    kinds::{NEEDS_RESYNC, QUERY_CHANGED},
+};
 use std::collections::BTreeSet;
 
 /// More tables than this get the command for all of them, if there is one.
@@ -45,7 +49,15 @@ pub(super) fn recommended(group: &Group<'_>) -> Vec<Step> {
     if let Some((sentence, first)) = for_cause(group.lead).zip(steps.first_mut()) {
         first.instruction = format!("{sentence} {}", first.instruction);
     }
+
+    let mut seen = BTreeSet::new();
+    let denied = group.leads().filter(|lead| is_denied_by_bucket(lead) && seen.insert(lead.connector.name));
+    steps.extend(denied.filter_map(new_secret_key));
     steps
+}
+
+fn is_denied_by_bucket(report: &Report<'_>) -> bool {
+    report.outage() == Some(EndpointFault::Denied) && matches!(report.endpoint(), Endpoint::Bucket(..))
 }
 
 /// What to do about the endpoint or the disk that a report blames.

@@ -1,8 +1,8 @@
 //! Decides which reports are one problem.
 
 use super::report::{
-    AWAITING_RESUMPTION, BUCKET_MISSING, CONVERTER_MISMATCH, DISK_FULL, RETRYING_REJECTION, ROWS_SKIPPED, Report,
-    SKIPPED_RECORDS, SLOT_LOST, SLOT_UNWATCHED, TARGET_MISMATCH,
+    AWAITING_RESUMPTION, BUCKET_MISSING, CONVERTER_MISMATCH, DISK_FULL, LARGER_THAN_DISK, RETRYING_REJECTION,
+    ROWS_SKIPPED, Report, SKIPPED_RECORDS, SLOT_LOST, SLOT_UNWATCHED, TARGET_MISMATCH,
 };
 use crate::v1::Level;
 use levada_connector_api::{Action, Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables, Severity};
@@ -63,6 +63,7 @@ pub(super) fn group<'a>(reports: &'a [Report<'a>]) -> Vec<Group<'a>> {
         upstream
             .find(|other| follows_from_source(symptom, &reports[*other]))
             .or_else(|| of(symptom.connector.name).find(|other| follows_from_own(symptom, &reports[*other])))
+            .or_else(|| of(symptom.connector.name).find(|other| joins_repair(symptom, &reports[*other])))
     };
 
     let mut groups = BTreeMap::new();
@@ -132,13 +133,14 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
     match symptom.kind_name() {
         RETRYING_REJECTION | SLOT_UNWATCHED => cause.is_halt(),
         CONVERTER_MISMATCH => cause.is_at_unreadable_record(),
+        LARGER_THAN_DISK => cause.kind_name() == DISK_FULL,
         SLOT_LOST => cause.kind_name() == AWAITING_RESUMPTION,
         SKIPPED_RECORDS => cause.kind_name() == ROWS_SKIPPED,
         // The write that first misses a lost folder stops its table.
         _ if symptom.is_stop() && cause.kind_name() == TARGET_MISMATCH => {
             other.topic.is_none() || other.topic == own.topic
         }
-        _ if symptom.is_stop() => stops_all_tables(cause),
+        _ if symptom.is_stop() => stops_all_tables(cause) || is_stopped_by_target(symptom, cause),
         _ if own.kind == DiagnosticKind::TABLE_NOT_CAPTURED => {
             STOPPING_RULES.contains(&cause.kind_name()) && own.key == other.key
         }
@@ -153,6 +155,18 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
         }
         _ => is_gap(own) && own.remedies.is_empty() && cause.awaits_rows() && other.topic == own.topic,
     }
+}
+
+/// Whether a table has stopped because its sink does not find the files that it expects.
+fn is_stopped_by_target(stop: &Report<'_>, cause: &Report<'_>) -> bool {
+    let topic = &cause.diagnostic.topic;
+    cause.kind_name() == TARGET_MISMATCH && stop.fault.is_none() && (topic.is_none() || *topic == stop.diagnostic.topic)
+}
+
+/// Whether a gap belongs to a repair that has too many tables to report each. The worker has removed its command.
+fn joins_repair(gap: &Report<'_>, repair: &Report<'_>) -> bool {
+    let Diagnostic { kind, topic, remedies, .. } = &gap.diagnostic;
+    *kind == DiagnosticKind::INCOMPLETE_FILES && topic.is_some() && remedies.is_empty() && repair.awaits_rows()
 }
 
 /// Whether it says that a sink cannot read the records of its only source.

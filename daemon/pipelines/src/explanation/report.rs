@@ -17,6 +17,7 @@ pub(super) const CONVERTER_MISMATCH: &str = "converter_mismatch";
 pub(super) const DISK_FULL: &str = "disk_full";
 pub(super) const EARLIER_ROWS: &str = "earlier_rows";
 pub(super) const FILE_WAITS: &str = "file_waits";
+pub(super) const LARGER_THAN_DISK: &str = "larger_than_disk";
 pub(super) const LOST_HISTORY: &str = "lost_history";
 pub(super) const RESTARTED: &str = "restarted";
 pub(super) const RETRYING_REJECTION: &str = "retrying_rejection";

@@ -35,15 +35,30 @@ pub(super) fn edit(instruction: &str, report: &Report<'_>, key: &str) -> Step {
     Step { operation, ..command(instruction, report, "connectors config", &["--set", &format!("{key}=VALUE")]) }
 }
 
+/// Replaces the secret key of a pipeline's sink whose bucket denies access. The key may also come from elsewhere.
+pub(super) fn new_secret_key(report: &Report<'_>) -> Option<Step> {
+    let source = report.connector.circumstances.sources.first()?;
+    let instruction = format!(
+        "If the secret key in the configuration of {} has changed, write the new one to a file, and run",
+        report.connector.name
+    );
+
+    let operation = Some(Operation::Edit(report.connector.name.to_owned()));
+    Some(running(Step { operation, ..advice(instruction) }, setting_target_password(source, report)))
+}
+
+fn setting_target_password(source: &str, report: &Report<'_>) -> Action {
+    let sink = format!("--sink={}", report.connector.name);
+    Action::levada("pipelines edit", &[source], &[&sink, "--target-password-file", "FILE"])
+}
+
 /// Replaces the password in `key`. A pipeline reads it from a file, which keeps it out of the shell's history.
 pub(super) fn new_password(report: &Report<'_>, key: &str) -> Step {
     let name = report.connector.name;
     let circumstances = report.connector.circumstances;
 
     let action = match circumstances.sources.first() {
-        Some(source) => {
-            Action::levada("pipelines edit", &[source], &[&format!("--sink={name}"), "--target-password-file", "FILE"])
-        }
+        Some(source) => setting_target_password(source, report),
         None if circumstances.is_source => {
             Action::levada("pipelines edit", &[name], &["--source-password-file", "FILE"])
         }

@@ -443,6 +443,9 @@ fn a_full_disk_is_one_problem_for_all_sources() {
             Diagnostic::note("the disk is full").with_kind(DiagnosticKind::new("disk_full", Impact::MissingData));
         let mut source = Connector::new(name, CauseKind::NoProgress, &[Diagnostic::degraded("bytes wait for the log")]);
         source.problems.push(Problem::from(&full));
+
+        let kind = DiagnosticKind::new("larger_than_disk", Impact::MissingData);
+        source.problems.push(Problem::from(&Diagnostic::note("the tables may not fit").with_kind(kind)));
         source
     });
 
@@ -451,4 +454,56 @@ fn a_full_disk_is_one_problem_for_all_sources() {
     assert_eq!(problems.len(), 1);
     assert_eq!(problems[0].level, crate::v1::Level::Cause);
     assert!(problems[0].action[0].instruction.starts_with("Enlarge the node's disk"));
+}
+
+#[test]
+fn the_tables_that_a_deleted_folder_stops_are_part_of_its_problem() {
+    let stop = |topic| Diagnostic::degraded("stopped").with_kind(DiagnosticKind::TABLE_STOPPED).with_topic(topic);
+    let mismatch =
+        Diagnostic::stalled("another target").with_kind(DiagnosticKind::new("target_mismatch", Impact::MissingData));
+
+    for (mismatch, count) in [(mismatch.clone(), 1), (mismatch.with_topic("a"), 2)] {
+        let lake = Connector::new("lake", CauseKind::Reported, &[mismatch, stop("a"), stop("b")]);
+
+        let problems = explain(&[lake.reports()]);
+
+        assert_eq!(problems.len(), count);
+        assert_eq!(problems[0].kind.name(), "target_mismatch");
+    }
+}
+
+#[test]
+fn a_gap_beyond_the_reported_tables_of_a_repair_is_part_of_it() {
+    let refill = Diagnostic::degraded("a is incomplete").with_kind(TABLE_INCOMPLETE).with_table("a").with_topic("a");
+    let gap = Diagnostic::degraded("b lacks rows").with_kind(DiagnosticKind::INCOMPLETE_FILES).with_topic("b");
+    let problems = |gap| explain(&[Connector::new("lake", CauseKind::Reported, &[refill.clone(), gap]).reports()]);
+
+    let automatic = problems(gap.clone());
+    assert_eq!(automatic.len(), 1);
+    assert!(automatic[0].traits.is_being_repaired);
+
+    let manual = problems(gap.with_remedy(Remedy::levada("Run", "resync", &["shop", "b"], &[])));
+    assert_eq!(manual[1].headline.as_deref(), Some("The target of lake may lack rows of the table of topic b."));
+}
+
+#[test]
+fn a_bucket_that_denies_access_has_one_command_for_a_new_key() {
+    let stop = |topic| Diagnostic::degraded("stopped").with_kind(DiagnosticKind::TABLE_STOPPED).with_topic(topic);
+    let stops = ["a", "b"].map(|topic| EndpointFault::Denied.mark(stop(topic)));
+    let mut sink = at("iceberg:s3://lake/current", Connector::new("current", CauseKind::Reported, &stops));
+    sink.circumstances.sources.push("shop".to_owned());
+
+    assert_eq!(
+        commands(&explain(&[sink.reports()])),
+        ["levada pipelines edit shop --sink=current --target-password-file FILE"]
+    );
+}
+
+#[test]
+fn a_report_about_several_uncaptured_tables_has_a_headline() {
+    let report = Diagnostic::degraded("4 tables have no key").with_kind(DiagnosticKind::TABLE_NOT_CAPTURED);
+
+    let problems = explain(&[Connector::new("shop", CauseKind::Reported, &[report]).reports()]);
+
+    assert_eq!(problems[0].headline.as_deref(), Some("Changes of some tables are not captured."));
 }

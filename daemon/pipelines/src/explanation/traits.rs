@@ -2,7 +2,7 @@
 
 use super::{
     grouping::Group,
-    report::{AWAITING_RESUMPTION, LOST_HISTORY, RESTARTED, Report, SLOT_LOST},
+    report::{AWAITING_RESUMPTION, LARGER_THAN_DISK, LOST_HISTORY, RESTARTED, Report, SLOT_LOST},
 };
 use crate::v1::{Subject, Traits};
 use levada_connect::{catalogue, kinds::DISK_FULL};
@@ -14,14 +14,14 @@ use levada_table_sync::{EndpointFault, kinds::NOT_CURRENT};
 const HALT: &str = "halt";
 
 /// The kinds whose messages consist of names, positions and sizes. Any other may quote a row, or an error that does.
-const WITHOUT_VALUES: [&str; 24] = [
+const WITHOUT_VALUES: [&str; 25] = [
     "application_late",
     "application_stopped",
     AWAITING_RESUMPTION,
     "bucket_missing",
     "disk_full",
     "files_moved",
-    "larger_than_disk",
+    LARGER_THAN_DISK,
     LOST_HISTORY,
     "records_expiring",
     "shared_folder",
@@ -37,6 +37,7 @@ const WITHOUT_VALUES: [&str; 24] = [
     "target_replaced",
     "unerased_copies",
     "unmatched_pattern",
+    "unpublished_operations",
     "unread_records_deleted",
     "unwritten_topic",
 ];

@@ -52,6 +52,7 @@ pub(super) fn headline(report: &Report<'_>, connectors: &[String], tables: &[Str
     let noun = if report.diagnostic.table.is_some() { "table" } else { "the table of topic" };
     let subject = match tables {
         [] if report.diagnostic.kind == DiagnosticKind::WRITES_BLOCKED => "several tables".to_owned(),
+        [] if report.diagnostic.kind == DiagnosticKind::TABLE_NOT_CAPTURED => "some tables".to_owned(),
         [] => return None,
         [table] => format!("{noun} {table}"),
         _ if tables.len() >= NAMED_TABLES => format!("at least {} tables", tables.len()),
@@ -116,6 +117,7 @@ fn of_tables(report: &Report<'_>, subject: &str) -> Option<String> {
         }
         _ if report.is_being_repaired() => format!("Levada is repairing {subject}."),
         _ if [TABLE_CHANGED, NEEDS_RESYNC].contains(kind) => format!("Rows of {subject} need a repair."),
+        _ if *kind == DiagnosticKind::INCOMPLETE_FILES => format!("The target of {name} may lack rows of {subject}."),
         CauseKind::TargetDiffers => format!("The target of {name} differs from the source in {subject}."),
         CauseKind::NotCurrent => format!("The target of {name} is behind in {subject}."),
         _ => return None,

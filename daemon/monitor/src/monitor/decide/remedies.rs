@@ -3,10 +3,10 @@
 
 use crate::{
     health::CauseKind,
-    monitor::state::{Monitor, log_reports},
+    monitor::state::{Monitor, has_further_log_reports, log_reports},
 };
 use levada_connect::{catalogue, gaps::refillable_topic};
-use levada_connector_api::{Fix, Remedy, ResyncTables};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables};
 use levada_reconciler::{Reason, Report, usual_topic};
 use levada_table_sync::{TableRecord, resync_remedy};
 use std::collections::BTreeSet;
@@ -83,19 +83,29 @@ fn offer_resync(monitor: &Monitor, sink: &str, reports: &mut [Report]) {
         return;
     }
 
-    let repairs = log_reports(monitor.view(), sink);
+    let listed = log_reports(monitor.view(), sink);
+    let has_further = has_further_log_reports(monitor.view(), sink);
+
     let is_own = |report: &&mut Report| matches!(report.kind, CauseKind::Reported | CauseKind::LostRecords);
     for gap in reports.iter_mut().filter(is_own).map(|report| &mut report.diagnostic) {
         let Some(topic) = refillable_topic(gap).cloned() else { continue };
-        if repairs
-            .iter()
-            .any(|report| Reason::of_diagnostic(report) == Some(Reason::Repair) && report.topic == gap.topic)
-        {
+        if awaits_repair(gap, &listed, has_further) {
             gap.remedies.clear();
         } else {
             gap.remedies.insert(0, resync_remedy("To write the table's rows again, run", None, &topic, None));
         }
     }
+}
+
+/// Whether the worker repairs a gap, as far as the sources' `listed` reports on its change log show.
+///
+/// The repair of a lost target can have more tables than are listed. One that needs a command gets it once the list has room.
+fn awaits_repair(gap: &Diagnostic, listed: &[Diagnostic], has_further: bool) -> bool {
+    let may_be_unlisted = has_further && gap.kind == DiagnosticKind::INCOMPLETE_FILES;
+    let is_repair = |report: &Diagnostic| Reason::of_diagnostic(report) == Some(Reason::Repair);
+
+    listed.iter().any(|report| is_repair(report) && report.topic == gap.topic)
+        || (may_be_unlisted && listed.iter().all(is_repair))
 }
 
 /// Completes a sink's resynchronization with the source that writes the topic.
@@ -171,8 +181,18 @@ fn resent_topics(monitor: &Monitor, source: &str, tables: &ResyncTables) -> Vec<
 mod tests {
     use super::*;
     use levada_connect::reports::Reporter;
-    use levada_connector_api::{Diagnostic, DiagnosticKind};
-    use levada_table_sync::target::follower::Warning;
+    use levada_table_sync::{kinds::TABLE_INCOMPLETE, target::follower::Warning};
+
+    #[test]
+    fn a_gap_beyond_the_listed_repairs_needs_no_command() {
+        let report = |kind, topic: &str| Diagnostic::degraded("it lacks rows").with_kind(kind).with_topic(topic);
+        let listed = [report(TABLE_INCOMPLETE, "a")];
+
+        assert!(awaits_repair(&report(DiagnosticKind::INCOMPLETE_FILES, "a"), &listed, false));
+        assert!(!awaits_repair(&report(DiagnosticKind::INCOMPLETE_FILES, "b"), &listed, false));
+        assert!(awaits_repair(&report(DiagnosticKind::INCOMPLETE_FILES, "b"), &listed, true));
+        assert!(!awaits_repair(&report(DiagnosticKind::GAP, "b"), &listed, true));
+    }
 
     #[test]
     fn no_listed_report_asks_to_resynchronize_a_table_that_is_gone() {

@@ -11,7 +11,7 @@ use levada_connect::{
     reports::Reporter,
 };
 use levada_connector_api::Diagnostic;
-use levada_reconciler::{ChangedTable, CompletePeriods, LogRepairs, Report};
+use levada_reconciler::{ChangedTable, CompletePeriods, LogRepairs, MAX_LOG_REPORTS, Report};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 
@@ -54,6 +54,14 @@ impl Copies {
 pub(crate) fn log_reports(view: &View, sink: &str) -> Vec<Diagnostic> {
     let of_sources = view.notes.log_reports.all().into_iter().filter(|(source, _)| view.contains(source));
     of_sources.filter_map(|(_, mut by_sink)| by_sink.remove(sink)).flatten().collect()
+}
+
+/// Whether a source may have more to say about a change log than its note holds.
+pub(crate) fn has_further_log_reports(view: &View, sink: &str) -> bool {
+    view.notes.log_reports.all().iter().any(|(source, by_sink)| {
+        let count: usize = by_sink.values().map(Vec::len).sum();
+        view.contains(source) && by_sink.contains_key(sink) && count >= MAX_LOG_REPORTS
+    })
 }
 
 /// The reports on a sink's copies of changed tables.

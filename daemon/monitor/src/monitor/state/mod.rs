@@ -13,7 +13,7 @@ mod profiles;
 mod runs;
 
 pub(crate) use ages::Ages;
-pub(super) use copies::log_reports;
+pub(super) use copies::{has_further_log_reports, log_reports};
 pub use holds::{HeldLog, RecordHold};
 pub(super) use memo::{Memo, TableInputs};
 pub(crate) use monitor::MAX_RUNS;
