@@ -907,6 +907,7 @@ paths:
                       address: {type: [string, "null"], description: "Where its data is, without credentials"}
                       store_url: {type: [string, "null"], description: "The server of its object store, unless that is the cloud's own"}
                       is_unused: {type: boolean, description: Whether it is known to have moved no record so far}
+                      is_resynchronizing: {type: boolean, description: Whether a resynchronization of this source is running that a user has requested}
                       unreadable_records:
                         type: array
                         description: The records at which the converters of a sink's tasks have failed

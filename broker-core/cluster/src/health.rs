@@ -121,7 +121,7 @@ impl HealthCheck {
                 ),
                 None if dir.is_full() => (
                     "is full".to_owned(),
-                    "Enlarge the disk, or set topic.trim.consumed=true on the source connectors.",
+                    "Enlarge the disk, or delete other files from it. Or set topic.trim.consumed=true on the source connectors.",
                 ),
                 None if self.disk.health() == DiskHealth::Hung => {
                     ("does not complete writes".to_owned(), "Check the disk. The node resumes when it works again.")

@@ -200,7 +200,11 @@ impl Checkpointer {
     }
 
     fn write_failed(&self, file: &str, error: &io::Error) {
-        if LogError::is_full(error) || is_out_of_descriptors(error) {
+        if LogError::is_full(error) {
+            if self.log_dir.admits_full_warning() {
+                tracing::warn!(file, %error, "the disk is full, so a checkpoint can't be written; keeping the old one");
+            }
+        } else if is_out_of_descriptors(error) {
             tracing::warn!(file, %error, "a checkpoint can't be written, keeping the old one");
         } else {
             self.log_dir.fail("writing a checkpoint", error);

@@ -313,11 +313,15 @@ impl LogDir {
         *self.checked.lock() = None;
     }
 
+    /// Notes a write that has found no space, and returns whether to log it.
+    pub(super) fn admits_full_warning(&self) -> bool {
+        self.space_log.lock().admits_warning(self.env.clock.now())
+    }
+
     pub(super) fn storage_full(&self) -> LogError {
         let rejected = self.rejected.fetch_add(1, Ordering::Relaxed) + 1;
-        let now = self.env.clock.now();
-        *self.last_rejected.lock() = Some(now);
-        if self.space_log.lock().admits_warning(now) {
+        *self.last_rejected.lock() = Some(self.env.clock.now());
+        if self.admits_full_warning() {
             let (dir, reserve) = (self.path.display(), self.reserve);
             tracing::warn!(
                 %dir, reserve, "refused" = rejected,

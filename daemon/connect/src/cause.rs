@@ -28,6 +28,8 @@ pub struct Circumstances {
     pub store_url: Option<String>,
     /// Whether it is known to have moved no record so far, so that no change of its keys leaves data behind.
     pub is_unused: bool,
+    /// Whether a resynchronization of this source is running that a user has requested. Only its owner knows that.
+    pub is_resynchronizing: bool,
 }
 
 /// What one running task adds to its connector's health.

@@ -163,6 +163,14 @@ impl Executor {
         let is_automatic = report.is_automatic;
         let shown = Resync::new(source, report);
 
+        // An automatic run begins only once the requested one has ended.
+        let requested = &self.host.monitor.copies.requested_runs;
+        if !is_automatic && shown.state == State::Running {
+            requested.lock().insert(source.to_owned());
+        } else {
+            requested.lock().remove(source);
+        }
+
         let mut runs = self.runs.lock();
         if let Some(known) = runs.get(source, Some(&shown.id)) {
             *known.lock() = shown;

@@ -199,6 +199,24 @@ fn a_repair_is_sent_only_if_it_fails_or_is_overdue() {
 }
 
 #[test]
+fn a_table_that_a_user_is_resynchronizing_is_sent_only_if_it_stays_out_of_date() {
+    let outdated =
+        Diagnostic::degraded("out of date").with_kind(levada_table_sync::kinds::TABLE_CHANGED).with_table("t");
+    let during = |is_resynchronizing| {
+        let mut source = health("shop", &[], &[]);
+        source.circumstances.is_resynchronizing = is_resynchronizing;
+
+        let mut sink = health("lake", &[(CauseKind::TableChanged, outdated.clone())], &[]);
+        sink.circumstances.sources.push("shop".to_owned());
+        seen(&[source, sink], &[])
+    };
+
+    let mut world = World::new();
+    assert_eq!(world.pass(HOUR, &during(true)), NONE);
+    assert_eq!(world.pass(65, &during(false)), [Status::Firing]);
+}
+
+#[test]
 fn a_restart_neither_repeats_nor_loses_a_message() {
     let mut world = World::new();
     assert_eq!(world.pass(65, &retrying()), [Status::Firing]);

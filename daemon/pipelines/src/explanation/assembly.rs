@@ -16,12 +16,12 @@ use std::collections::BTreeSet;
 pub fn explain(connectors: &[ConnectorReports<'_>]) -> Vec<Explanation> {
     let reports: Vec<_> = connectors.iter().flat_map(Report::all_of).collect();
 
-    let mut explanations: Vec<_> = group(&reports).iter().map(of_group).collect();
+    let mut explanations: Vec<_> = group(&reports).iter().map(|group| of_group(group, connectors)).collect();
     explanations.sort_by_key(|explanation| explanation.level);
     explanations
 }
 
-fn of_group(group: &Group<'_>) -> Explanation {
+fn of_group(group: &Group<'_>, connectors: &[ConnectorReports<'_>]) -> Explanation {
     let lead = group.lead;
     let summary = lead.diagnostic.message.clone();
     let action = actions::recommended(group);
@@ -57,7 +57,7 @@ fn of_group(group: &Group<'_>) -> Explanation {
         combined_action: combined(lead, &action),
         action,
         reports: group.reports().map(named).collect(),
-        traits: super::traits::of(group),
+        traits: super::traits::of(group, connectors),
     }
 }
 

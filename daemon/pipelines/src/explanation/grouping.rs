@@ -140,7 +140,7 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
         _ if symptom.is_stop() && cause.kind_name() == TARGET_MISMATCH => {
             other.topic.is_none() || other.topic == own.topic
         }
-        _ if symptom.is_stop() => stops_all_tables(cause) || is_stopped_by_target(symptom, cause),
+        _ if symptom.is_stop() => stops_all_tables(cause),
         _ if own.kind == DiagnosticKind::TABLE_NOT_CAPTURED => {
             STOPPING_RULES.contains(&cause.kind_name()) && own.key == other.key
         }
@@ -155,12 +155,6 @@ fn follows_from_own(symptom: &Report<'_>, cause: &Report<'_>) -> bool {
         }
         _ => is_gap(own) && own.remedies.is_empty() && cause.awaits_rows() && other.topic == own.topic,
     }
-}
-
-/// Whether a table has stopped because its sink does not find the files that it expects.
-fn is_stopped_by_target(stop: &Report<'_>, cause: &Report<'_>) -> bool {
-    let topic = &cause.diagnostic.topic;
-    cause.kind_name() == TARGET_MISMATCH && stop.fault.is_none() && (topic.is_none() || *topic == stop.diagnostic.topic)
 }
 
 /// Whether a gap belongs to a repair that has too many tables to report each. The worker has removed its command.

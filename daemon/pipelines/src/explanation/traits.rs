@@ -2,13 +2,16 @@
 
 use super::{
     grouping::Group,
-    report::{AWAITING_RESUMPTION, LARGER_THAN_DISK, LOST_HISTORY, RESTARTED, Report, SLOT_LOST},
+    report::{AWAITING_RESUMPTION, ConnectorReports, LARGER_THAN_DISK, LOST_HISTORY, RESTARTED, Report, SLOT_LOST},
 };
 use crate::v1::{Subject, Traits};
 use levada_connect::{catalogue, kinds::DISK_FULL};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Instead};
 use levada_monitor::health::CauseKind;
-use levada_table_sync::{EndpointFault, kinds::NOT_CURRENT};
+use levada_table_sync::{
+    EndpointFault,
+    kinds::{NEEDS_RESYNC, NOT_CURRENT, TABLE_CHANGED},
+};
 
 /// The aspect that all forms of a halt share. One outage is a retry, a failure and a restart in turn.
 const HALT: &str = "halt";
@@ -42,7 +45,7 @@ const WITHOUT_VALUES: [&str; 25] = [
     "unwritten_topic",
 ];
 
-pub(super) fn of(group: &Group<'_>) -> Traits {
+pub(super) fn of(group: &Group<'_>, connectors: &[ConnectorReports<'_>]) -> Traits {
     let lead = group.lead;
 
     Traits {
@@ -51,11 +54,20 @@ pub(super) fn of(group: &Group<'_>) -> Traits {
         nature: nature(lead),
         extent: group.leads().filter_map(part_of_extent).collect(),
         is_restart: lead.kind_name() == RESTARTED,
-        is_being_repaired: group.leads().all(Report::is_being_repaired),
+        is_being_repaired: group.leads().all(|lead| lead.is_being_repaired() || awaits_user_run(lead, connectors)),
         is_urgent: is_loss(lead) || lead.diagnostic.kind.impact() == Impact::DatabaseHarm,
         may_follow_from_cluster: may_follow_from_cluster(lead),
         is_free_of_values: is_free_of_values(lead),
     }
+}
+
+/// Whether a report asks for a resynchronization while a user's is running. It lasts until that has sent the table's rows.
+fn awaits_user_run(report: &Report<'_>, connectors: &[ConnectorReports<'_>]) -> bool {
+    let own = &report.connector;
+    let is_its_source = |name: &str| name == own.name || own.circumstances.sources.iter().any(|source| source == name);
+
+    [TABLE_CHANGED, NEEDS_RESYNC, DiagnosticKind::INCOMPLETE_FILES].contains(&report.diagnostic.kind)
+        && connectors.iter().any(|source| source.circumstances.is_resynchronizing && is_its_source(source.name))
 }
 
 /// An endpoint's outage counts from its first report, because it grows from a failed erasure or a stopped table to a stall.

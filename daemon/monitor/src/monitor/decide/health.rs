@@ -109,6 +109,7 @@ impl Monitor {
             address: self.profiles.get(name).and_then(|profile| profile.summary.address.clone()),
             store_url: store_url.map(|url| for_display(url.trim())).filter(|url| !url.is_empty()),
             is_unused,
+            is_resynchronizing: self.copies.requested_runs.lock().contains(name),
         }
     }
 

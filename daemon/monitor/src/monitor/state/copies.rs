@@ -13,7 +13,7 @@ use levada_connect::{
 use levada_connector_api::Diagnostic;
 use levada_reconciler::{ChangedTable, CompletePeriods, LogRepairs, MAX_LOG_REPORTS, Report};
 use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of this worker, by source.
 #[derive(Default)]
@@ -26,6 +26,8 @@ pub(crate) struct Copies {
     pub log_repairs: Mutex<BTreeMap<String, LogRepairs>>,
     /// When the change logs have been complete. Their notes are up to a minute older.
     pub periods: Mutex<BTreeMap<String, CompletePeriods>>,
+    /// The sources whose resynchronization by a user is running.
+    pub requested_runs: Mutex<BTreeSet<String>>,
 }
 
 impl Copies {
