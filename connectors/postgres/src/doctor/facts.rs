@@ -208,7 +208,7 @@ impl Facts {
             schemas,
             unwritable,
             keys: KeyFacts::load(sql, filters, &tables.iter().map(|table| &table.id).collect::<Vec<_>>()).await?,
-            with_hidden_rows: with_hidden_rows(sql, &tables).await?,
+            with_hidden_rows: with_hidden_rows(sql, config, &tables).await?,
             unlogged,
             tables,
         })
@@ -279,9 +279,11 @@ async fn tables(sql: &Sql, mut listed: Vec<(u32, TableId)>, filters: &Filters) -
     Ok(rows.iter().filter_map(table).collect())
 }
 
-async fn with_hidden_rows(sql: &Sql, tables: &[TableFacts]) -> Result<Vec<TableId>> {
+async fn with_hidden_rows(sql: &Sql, config: &SourceConfig, tables: &[TableFacts]) -> Result<Vec<TableId>> {
     let restricted = restricted_tables(sql, None).await?;
-    let hidden = restricted.iter().filter(|table| table.hides_rows);
+
+    // A mirror does not even accept a policy that shows all rows.
+    let hidden = restricted.iter().filter(|table| table.hides_rows || config.preset.is_mirror());
     let found: BTreeSet<_> = hidden.map(|table| (&*table.id.schema, &*table.id.name)).collect();
 
     let is_found = |table: &&TableFacts| table.readable && found.contains(&(&*table.id.schema, &*table.id.name));

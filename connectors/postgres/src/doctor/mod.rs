@@ -182,6 +182,7 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
         try_permissions(&server, &sql, config, &mut facts).await?;
         let mut findings = evaluate(config, &facts);
         findings.extend(uncertain);
+        findings.extend(rules::policies_of_new_mirror(config, &facts));
         findings.extend(ineffective_masks(&sql, raw, &facts, &filters).await?);
         findings.extend(unmatched(&sql, raw, &filters, &findings).await?);
         let is_rejected =

@@ -621,6 +621,30 @@ fn hidden_rows(facts: &Facts, findings: &mut Findings) {
         );
 }
 
+/// Finds the tables that a new mirror would stop because of their policies. Only validation calls it, because the task
+/// reports each table that it has stopped.
+pub(super) fn policies_of_new_mirror(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
+    let tables: Vec<_> = facts.with_hidden_rows.iter().collect();
+    if !config.preset.is_mirror() || facts.has_run() || tables.is_empty() {
+        return Vec::new();
+    }
+
+    let text = format!(
+        "row-level security may hide rows of {} from role {}, so the mirror does not copy such a table",
+        names(&tables),
+        facts.role
+    );
+    let fix = format!("ALTER ROLE {} BYPASSRLS;", identifier(&facts.role));
+
+    let mut findings = Findings(Vec::new());
+    findings
+        .add("database.user", Missing, text)
+        .kind(ROW_SECURITY)
+        .tables(&tables)
+        .sql(&format!("Run as {}", facts.provider.administrator()), fix);
+    findings.0
+}
+
 /// Finds settings and slots that may fill the server's disk.
 fn log(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let own = &config.streaming.slot_name;

@@ -83,6 +83,23 @@ fn a_table_that_the_role_cannot_unpublish_stays_captured() {
 }
 
 #[test]
+fn row_security_is_found_before_a_mirror_first_runs() {
+    let mirror = config(&[("preset", "mirror")]);
+    let mut facts = sound();
+    assert_eq!(policies_of_new_mirror(&mirror, &facts), []);
+
+    facts.with_hidden_rows.push(facts.tables[0].id.clone());
+    let found = policies_of_new_mirror(&mirror, &facts);
+    assert_eq!(keys(&found), [("database.user", Missing)]);
+    assert!(found[0].to_string().contains(r#"ALTER ROLE "u" BYPASSRLS;"#), "{found:?}");
+
+    // Another rule covers other sources, and the task covers a mirror that has run.
+    assert_eq!(policies_of_new_mirror(&config(&[]), &facts), []);
+    facts.has_position = true;
+    assert_eq!(policies_of_new_mirror(&mirror, &facts), []);
+}
+
+#[test]
 fn everything_is_found_at_once() {
     let mut facts = Facts {
         wal_level: "replica".to_owned(),
