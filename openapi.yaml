@@ -3598,7 +3598,6 @@ components:
             current_as_of_ms: {type: [integer, "null"], description: The earliest of these times}
             age_ms: {type: [integer, "null"], description: The greatest age of an active table at the survey}
             failing_views: {type: integer, description: "The tables whose views fail, because a file is gone"}
-            unverified: {type: integer, description: The active tables for which the last verifications have no result}
             topics: {type: integer}
             topic_prefix: {type: string, description: "What the topics' names begin with, apart from heartbeats"}
     PipelineConnector:
@@ -3614,6 +3613,7 @@ components:
         current_as_of_ms: {type: [integer, "null"], description: A sink's target has every change up to this time; null without evidence}
         can_verify: {type: boolean, description: Whether it can take part in a verification}
         unsent_dead_letters: {type: integer, description: The records in a sink's dead letter queue that have not been resent}
+        unverified_tables: {type: integer, description: "If a sink has been verified, its tables without a result, such as those written again since"}
         verification:
           type: [object, "null"]
           description: The result of a sink's last verification

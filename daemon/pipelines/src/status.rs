@@ -103,12 +103,17 @@ async fn observe(
 
     let topics: Vec<_> = existing.iter().filter(|topic| members.has_topic(topic)).cloned().collect();
     let mut tables = BTreeMap::new();
+    let mut unverified = BTreeMap::new();
     for sink in &sink_names {
         add_sink_facts(&mut facts, cx, members, sink, &copies);
         facts.sink_reports = cx.monitor.reports(sink);
 
         let mut found = tables_of(&facts, members, &topics);
         found.retain(|table| table.topic.as_ref().is_none_or(|topic| members.is_read_by(sink, topic)));
+        if !facts.verdicts.is_empty() {
+            unverified.insert(sink, table_summary::unverified(&found, &topics));
+        }
+
         for mut table in found {
             table.stopped_in.extend((table.standing.flow == Flow::Stopped).then(|| sink.clone()));
             table_summary::merge(&mut tables, table);
@@ -130,6 +135,8 @@ async fn observe(
         tables.entry(table.table.clone()).or_insert(table);
     }
 
+    table_summary::withdraw_equal(&mut tables, unverified.values().flatten());
+
     copies.retain(|copy| sink_names.contains(&copy.sink));
     table_summary::set_completeness(&mut tables, &copies);
     if let Some(wiring) = members.wiring_of(&source) {
@@ -139,7 +146,10 @@ async fn observe(
         }
     }
 
-    let shown = |member: &Member| connector(cx, members, member, &copies);
+    let shown = |member: &Member| PipelineConnector {
+        unverified_tables: unverified.get(&member.name).map(Vec::len),
+        ..connector(cx, members, member, &copies)
+    };
     let sinks: Vec<_> = members.sinks.iter().map(shown).collect();
     let is_retired = members.mirror.as_ref().is_some_and(|mirror| cx.monitor.facts(&mirror.sink()).is_retired());
     let slot = members.source.as_ref().and_then(|source| cx.databases().slot(&source.config));

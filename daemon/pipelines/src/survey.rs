@@ -41,7 +41,7 @@ impl Survey {
             failing_views: failing_views.len(),
             topics: head.topics.len(),
             topic_prefix: common_prefix(&head.topics).to_owned(),
-            ..totals(&tables, &head.topics)
+            ..totals(&tables)
         };
         head.topics.truncate(NAMED_TOPICS);
 
@@ -120,8 +120,7 @@ fn rank(table: &TableStatus, has_failing_view: bool) -> (bool, u8, bool) {
     (!(has_fault && is_active(table)), standing.urgency(), standing.complete_until_ms.is_some())
 }
 
-/// `topics` are those that exist, in order.
-fn totals(tables: &[TableStatus], topics: &[String]) -> TableTotals {
+fn totals(tables: &[TableStatus]) -> TableTotals {
     let mut states = BTreeMap::new();
     for table in tables {
         *states.entry(state(table)).or_default() += 1;
@@ -130,14 +129,6 @@ fn totals(tables: &[TableStatus], topics: &[String]) -> TableTotals {
     let active = || tables.iter().filter(|table| is_active(table));
     let times = || active().filter_map(|table| table.standing.complete_until_ms);
 
-    // A target may store a table under a name that leads to no verdict. The time of its proof still shows the run.
-    let last_proof = tables.iter().filter_map(|table| table.equal_at_ms).max();
-    let is_unverified =
-        |table: &&TableStatus| table.verdict.is_none() && (last_proof.is_none() || table.equal_at_ms < last_proof);
-
-    // A table that has never had a row has no topic, and no copy to compare.
-    let has_copy = |table: &&TableStatus| table.topic.as_ref().is_some_and(|topic| topics.binary_search(topic).is_ok());
-
     TableTotals {
         tables: tables.len(),
         states,
@@ -145,7 +136,6 @@ fn totals(tables: &[TableStatus], topics: &[String]) -> TableTotals {
         complete: times().count(),
         current_as_of_ms: times().min(),
         age_ms: active().filter_map(|table| table.age_ms).max(),
-        unverified: active().filter(has_copy).filter(is_unverified).count(),
         ..TableTotals::default()
     }
 }
@@ -200,15 +190,6 @@ mod tests {
         assert_eq!((totals.tables, totals.selected, totals.complete, totals.failing_views), (101, 101, 100, 1));
         assert_eq!(totals.current_as_of_ms, Some(1000));
         assert_eq!((totals.topics, totals.topic_prefix.as_str()), (4, "shop."));
-    }
-
-    #[test]
-    fn only_a_table_with_a_copy_can_lack_a_verification() {
-        let table =
-            |topic: &str, verdict| TableStatus { topic: Some(topic.to_owned()), verdict, ..TableStatus::default() };
-        let tables = [table("equal", Some(Verdict::Equal)), table("resynchronized", None), table("empty", None)];
-
-        assert_eq!(totals(&tables, &["equal".to_owned(), "resynchronized".to_owned()]).unverified, 1);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use crate::selection;
 use levada_connector_api::Config;
 use levada_reconciler::{CopyFreshness, Flow, Reason, TableStanding, TableStatus};
+use levada_verify::Verdict;
 use std::{cell::LazyCell, cmp::Reverse, collections::BTreeMap};
 
 /// The tables by name.
@@ -31,6 +32,29 @@ pub(crate) fn merge(tables: &mut Tables, table: TableStatus) {
     let worst = if badness(&table) > badness(known) { table } else { std::mem::take(known) };
     *known =
         TableStatus { standing, stopped_in, lag, age_ms, verdict, equal_at_ms, is_compared, is_out_of_reach, ..worst };
+}
+
+/// The names of one sink's `tables` for which its verifications have no result. `topics` are those that exist, in order.
+pub(crate) fn unverified(tables: &[TableStatus], topics: &[String]) -> Vec<String> {
+    // A target may store a table under a name that leads to no verdict. The time of its proof still shows the run.
+    let last_proof = tables.iter().filter_map(|table| table.equal_at_ms).max();
+    let lacks_result =
+        |table: &&TableStatus| table.verdict.is_none() && (last_proof.is_none() || table.equal_at_ms < last_proof);
+
+    // A table that has never had a row has no topic, and no copy to compare.
+    let has_copy = |table: &&TableStatus| table.topic.as_ref().is_some_and(|topic| topics.binary_search(topic).is_ok());
+
+    let active = tables.iter().filter(|table| table.standing.flow != Flow::Ended);
+    active.filter(has_copy).filter(lacks_result).map(|table| table.table.clone()).collect()
+}
+
+/// A table that is equal in one sink must not pass for equal while it is `unverified` in another.
+pub(crate) fn withdraw_equal<'a>(tables: &mut Tables, unverified: impl Iterator<Item = &'a String>) {
+    for name in unverified {
+        if let Some(table) = tables.get_mut(name) {
+            table.verdict = table.verdict.filter(|verdict| *verdict != Verdict::Equal);
+        }
+    }
 }
 
 /// A table is complete only as far as each of its `copies` is.
@@ -67,7 +91,6 @@ pub(crate) fn mark_removed(tables: &mut Tables, source: &Config) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_verify::Verdict;
 
     #[test]
     fn a_table_was_last_equal_when_all_its_compared_copies_were() {
@@ -83,6 +106,31 @@ mod tests {
 
             assert_eq!(tables[""].equal_at_ms, expected);
         }
+    }
+
+    #[test]
+    fn a_table_that_one_sink_has_written_again_is_not_equal_through_another() {
+        let table = |name: &str, verdict| TableStatus {
+            table: name.to_owned(),
+            topic: Some(name.to_owned()),
+            verdict,
+            ..TableStatus::default()
+        };
+        let topics = ["equal".to_owned(), "resynchronized".to_owned()];
+        let equal = Some(Verdict::Equal);
+        let files = [table("equal", equal), table("resynchronized", None), table("empty", None)];
+        let iceberg = [table("equal", equal), table("resynchronized", equal), table("empty", None)];
+
+        let names = unverified(&files, &topics);
+        assert_eq!(names, ["resynchronized"]);
+        assert!(unverified(&iceberg, &topics).is_empty());
+
+        let mut tables = Tables::new();
+        for table in files.into_iter().chain(iceberg) {
+            merge(&mut tables, table);
+        }
+        withdraw_equal(&mut tables, names.iter());
+        assert_eq!((tables["equal"].verdict, tables["resynchronized"].verdict), (equal, None));
     }
 
     #[test]

@@ -36,8 +36,6 @@ pub struct TableTotals {
     pub age_ms: Option<u64>,
     /// The tables whose views fail, because a file is gone.
     pub failing_views: usize,
-    /// The active tables for which the last verifications have no result, as after a resynchronization.
-    pub unverified: usize,
     /// All topics.
     pub topics: usize,
     /// What their names begin with, apart from those of heartbeats.

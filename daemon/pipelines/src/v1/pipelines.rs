@@ -83,6 +83,9 @@ pub struct PipelineConnector {
     pub current_as_of_ms: Option<i64>,
     /// Whether it can take part in a verification.
     pub can_verify: bool,
+    /// If a sink has been verified, its tables without a result, such as those that were written again since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unverified_tables: Option<usize>,
     /// The result of a sink's last verification.
     pub verification: Option<VerificationSummary>,
     /// The records in a sink's dead letter queue that have not been resent.

@@ -12,10 +12,10 @@ const optional = (to, signal) => get(to, signal).catch(() => null);
 
 /** Only the `mirror`'s own status, which is read less often, has the applied position. */
 function figuresOf({ totals, source, sinks, slot_bytes: slotBytes }, { name, mirror, database }) {
-  const verification = sinks.find(sink => sink.name === `${name}-sink`)?.verification;
+  const { verification, unverified_tables: unverified } = sinks.find(sink => sink.name === `${name}-sink`) ?? {};
   const applied = mirror?.applied;
-  const verdict = verification?.verdict === "equal" && totals.unverified
-    ? `${count(totals.active - totals.unverified)} equal`
+  const verdict = verification?.verdict === "equal" && unverified
+    ? `${count(totals.active - unverified)} equal`
     : verification?.verdict.replace("_", " ");
 
   return [

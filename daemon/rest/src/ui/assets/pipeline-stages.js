@@ -69,7 +69,7 @@ export function stages(describeVerification) {
     const ofSink = sink => [
       sink.current_as_of_ms && `Complete until ${clock(sink.current_as_of_ms)}`,
       sink.lag !== null && `Lag: ${counted(sink.lag, "offset", short)}`,
-      describeVerification(sink, totals),
+      describeVerification(sink),
       sink.shared_with.length > 0 && `Shared with ${sink.shared_with.join(", ")}`,
     ];
 

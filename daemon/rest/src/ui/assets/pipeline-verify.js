@@ -23,8 +23,8 @@ export function verifications() {
       if (isAdmin()) await Promise.all(verifiableSinks(pipeline).filter(isOpen).map(read));
     },
 
-    /** One line about a sink's running or last verification, if it has one. The pipeline has `unverified` tables. */
-    describe({ name, verification: last }, { unverified }) {
+    /** One line about a sink's running or last verification, if it has one. */
+    describe({ name, verification: last, unverified_tables: unverified }) {
       const report = reports.get(name);
       if (report?.state === "running") return `Verifying: ${count(report.rows_read)} rows read`;
       if (!last) return null;
