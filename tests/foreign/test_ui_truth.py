@@ -147,6 +147,7 @@ def test_a_value_looks_alike_on_the_screen_in_a_search_in_an_export_and_in_the_e
     page.get_by_role("button", name="Edit and resend").click()
     editor = page.get_by_role("dialog").get_by_label("Value", exact=True)
     event = editor.input_value()
+    expect(page.get_by_role("dialog").locator(".warning")).to_contain_text(f"It is also read by {shop.sink}. A changed value")
     assert '"day": "1984-02-09"' in event
 
     editor.fill(event.replace("888.88", "8.888"))
@@ -179,6 +180,7 @@ def test_a_lost_file_is_named_first_and_repaired_on_the_page(shops, view):
     expect(page.get_by_role("dialog")).to_contain_text("Nothing needs a person.", timeout=PATIENCE_MS)
     submit(page, "Close")
     expect(page.locator("p.lead")).to_contain_text("All 2 tables are complete", timeout=PATIENCE_MS)
+    expect(page.get_by_label(f"Target {shop.sink}")).not_to_contain_text("ago: equal")
 
     page.get_by_label("Only this table").fill("public.orders")
     expect(views_of(page)).to_contain_text('SELECT * FROM "orders";')

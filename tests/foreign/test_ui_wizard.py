@@ -209,6 +209,7 @@ def test_a_role_without_privileges_gets_one_script_and_hides_columns_from_the_st
     fill(page, {"Directory": lake})
     fill_more(page, QUICK_FILES)
     continue_to(page, "Review")
+    expect(page.get_by_label("Read", exact=True)).not_to_contain_text("created later")
     views = create(page)
     wait_for_rows(views, [(1, "********"), (2, "********"), (3, "********")], "orders")
     wait_for_rows(views, [("cart",), ("home",), ("home",)], "visits")
@@ -442,6 +443,7 @@ def test_a_table_that_would_stop_holds_the_step_until_the_script_has_run(lake, e
     fill(page, {"Directory": lake})
     fill_more(page, QUICK_FILES)
     continue_to(page, "Review")
+    expect(page.get_by_label("Read", exact=True)).to_contain_text("Tables that are created later are read too.")
     views = create(page)
     shop.sql("CREATE TABLE sales.deals (id int PRIMARY KEY); INSERT INTO sales.deals VALUES (2)")
     levada.wait_for(lambda: list(lake.glob("shop.sales.deals/*.parquet")), 120, "a new table in another schema arrives")
@@ -577,6 +579,25 @@ def test_the_form_of_a_mirror_finds_what_would_stop_a_table(empty, shop, scratch
     page.get_by_role("button", name="Create mirror").click()
     expect(page.locator("main h1")).to_have_text("second", timeout=PATIENCE_MS)
     wait_until_healthy(empty, "second-source", "second-sink")
+
+
+@pytest.mark.slow
+def test_the_form_of_a_mirror_stops_at_row_security(empty, shop, scratch):
+    # A mirror does not even accept a policy that shows all rows.
+    shop.sql("""CREATE ROLE keeper LOGIN REPLICATION; GRANT CREATE ON DATABASE postgres TO keeper;
+                ALTER TABLE orders OWNER TO keeper; ALTER TABLE visits OWNER TO keeper; ALTER TABLE sessions OWNER TO keeper;
+                ALTER TABLE orders ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY every ON orders USING (true)""")
+    page = empty.open("new-mirror")
+    fill(page, {"Source URL": f"postgresql://keeper@127.0.0.1:{shop.port}/postgres", "Target URL": f"sqlite:{scratch}/copy.db",
+                "Name of the mirror": "guarded"})
+    page.get_by_role("button", name="Create mirror").click()
+    error = page.get_by_role("listitem").filter(has_text='row-level security may hide rows of "public"."orders"')
+    expect(error.locator(".state")).to_have_text("Error", timeout=PATIENCE_MS)
+
+    run_script(shop.port, "postgres", error.locator("pre").text_content())
+    page.get_by_role("button", name="Create mirror").click()
+    expect(page.locator("main h1")).to_have_text("guarded", timeout=PATIENCE_MS)
+    expect(page.locator("tbody td:nth-child(2)")).to_have_text(["Streaming"] * 3, timeout=PATIENCE_MS)
 
 
 def test_a_server_that_hangs_and_an_invalid_file_are_no_dead_end(empty, scratch):

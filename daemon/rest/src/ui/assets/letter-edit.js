@@ -2,6 +2,7 @@
 import { post } from "./api.js";
 import { ask, field, h, pretty, toast } from "./dom.js";
 import { payload } from "./records.js";
+import { correctionWarning } from "./topic-use.js";
 
 export const OVERWRITE = " Resend even if a later record has the same key, and overwrite it";
 
@@ -18,9 +19,11 @@ function editable(value) {
   return { text: value.text, member: "value", note: "" };
 }
 
-/** `to` is the route that resends. Resolves to whether the record was sent. */
-export function editLetter(to, { partition, offset, origin, value }) {
+/** `to` is the route that resends the records of `sink`. Resolves to whether the record was sent. */
+export async function editLetter(to, sink, { partition, offset, origin, value }) {
   const { text, member, note } = editable(value);
+  const warning = member && origin && await correctionWarning(origin.topic, sink);
+
   const area = h("textarea", { rows: "14", spellcheck: "false" });
   area.value = text ?? "";
   // A text area changes line ends, so an edit is measured against what the area showed.
@@ -42,6 +45,6 @@ export function editLetter(to, { partition, offset, origin, value }) {
     toast(result.sent ? `Resent to ${Object.keys(result.topics)[0]}` : result.already_sent ? "Already resent; skipped" : "Resending");
   }
 
-  const content = [h("p.soft", {}, where, " ", note), field("Topic", topic), member && field("Value", area), h("label", {}, overwrite, OVERWRITE)];
-  return ask("Resend one record", content, "Resend", send);
+  const content = [warning, h("p.soft", {}, where, " ", note), field("Topic", topic), member && field("Value", area), h("label", {}, overwrite, OVERWRITE)];
+  return ask("Resend one record", content, "Resend", send, { danger: Boolean(warning) });
 }

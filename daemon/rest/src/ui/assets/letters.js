@@ -1,5 +1,5 @@
 // Dead letter records by error, and resending them.
-import { ask, count, counted, field, fill, h, short, table, time } from "./dom.js";
+import { ask, count, counted, field, fill, h, short, table, time, toast } from "./dom.js";
 import { get, path, post, query, remove } from "./api.js";
 import { OVERWRITE, editLetter } from "./letter-edit.js";
 import { MAX_CHARS, headers, line, opening, whole } from "./records.js";
@@ -71,6 +71,10 @@ export async function letters(place, { at, life, parameters, own }) {
       h("td.time", {}, h("div.row", {}, time(group.last), choose)));
   }
 
+  async function edit(letter) {
+    if (await editLetter(`${base}/resend`, page.connector, letter)) load().catch(life.failed);
+  }
+
   function letterRow(letter) {
     const { origin } = letter;
     const button = h("button.row-open", { type: "button" }, time(letter.timestamp));
@@ -78,7 +82,7 @@ export async function letters(place, { at, life, parameters, own }) {
       h("td.cut.key", {}, line(letter.key)), h("td.cut", {}, line(letter.value)), h("td.cause", {}, letter.sent && h("span.tag", {}, "resent"), h("span", {}, letter.message))] };
     return opening(cells, `Record ${letter.partition}/${letter.offset}`, () => h("div.detail", {}, letter.trace && h("pre.sunk", { tabindex: "0" }, letter.trace),
       whole("Value", letter.value), whole("Key", letter.key), headers(letter.headers),
-      !letter.sent && h("div.row", {}, h("button.admin", { type: "button", onclick: async () => { if (await editLetter(`${base}/resend`, letter)) load().catch(life.failed); } }, "Edit and resend…"))));
+      !letter.sent && h("div.row", {}, h("button.admin", { type: "button", onclick: () => edit(letter).catch(failed => toast(failed.message, true)) }, "Edit and resend…"))));
   }
 
   again.addEventListener("click", async () => {

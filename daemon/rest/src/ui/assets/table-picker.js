@@ -129,8 +129,8 @@ export function tablePicker({ extra, isEdit = false, choices = {} } = {}) {
     /** Whether a selection waits for its tables to be listed. */
     needsTables: () => !all.checked && !entries.size,
 
-    /** Whether the source will read new tables without an administrator. */
-    followsNew: () => all.checked && canFollow(),
+    /** Whether the source will read new tables without an administrator. `tables` is a current list, because a script may have run. */
+    followsNew: tables => all.checked && tables.every(needsNoHelp),
 
     /** The value of `table.include.list`; null if all tables are wanted, including future ones. */
     pattern() {

@@ -3,8 +3,8 @@ import { get } from "./api.js";
 import { h } from "./dom.js";
 
 /** The names of the `sources` that write a topic, the `sinks` that read it, and the sinks whose dead letter `queues` it is. */
-async function usersOf(topic) {
-  const connectors = await get("/v1/connectors");
+async function usersOf(topic, except) {
+  const connectors = (await get("/v1/connectors")).filter(({ name }) => name !== except);
   const names = isWanted => connectors.filter(isWanted).map(({ name }) => name).join(", ");
   return {
     sources: names(({ type, topics }) => type !== "sink" && topics.includes(topic)),
@@ -31,6 +31,12 @@ export async function produceWarning(topic) {
   const { sources, sinks } = await usersOf(topic);
   return warning(sources && `It is written by ${sources}. ${sinks ? `The record reaches ${sinks}` : "Later sinks get the record"} as if `
     + "it came from there, without masks or transforms, so a target can then differ from its source.");
+}
+
+/** For a dead letter record of `sink`, whose corrected value goes back to the topic. */
+export async function correctionWarning(topic, sink) {
+  const { sinks } = await usersOf(topic, sink);
+  return warning(sinks && `It is also read by ${sinks}. A changed value is written there too, so a target can then differ from its source.`);
 }
 
 /** `key` is that of the topic's configuration. */

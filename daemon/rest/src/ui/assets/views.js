@@ -70,7 +70,9 @@ export function viewsCard(name, at, life) {
     sinks.hidden = found.sinks.length < 2;
     attach.show(found.in_catalog ? found.sink : undefined);
     if (!chosen) tables = found.views.map(view => view.table ?? view.topic).filter(Boolean);
-    suggest();
+
+    // A name may have been typed before the tables were known.
+    chooseTable();
 
     const named = found.views.slice(0, MAX_NAMED).map(view => view.name).join(", ");
     const others = found.views.length - MAX_NAMED;

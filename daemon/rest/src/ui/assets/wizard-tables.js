@@ -56,7 +56,7 @@ export function tablesStep(wizard) {
     const states = new Map(tables.map(({ table, columns }) => [table, columns]));
     const withStates = ({ table, columns }) =>
       ({ table, columns: { ...Object.fromEntries(Object.keys(columns).map(name => [name, "excluded"])), ...states.get(table) } });
-    return tablesSummary(complete.filter(({ table }) => states.has(table)).map(withStates), picker.followsNew());
+    return tablesSummary(complete.filter(({ table }) => states.has(table)).map(withStates), picker.followsNew(tables));
   }
 
   async function inspect() {
