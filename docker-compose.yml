@@ -3,7 +3,7 @@
 services:
   levada:
     build: .
-    image: levada:0.5.0
+    image: levada:0.6.0
     # No image is published, so one of this name in a registry would be somebody else's.
     pull_policy: never
     entrypoint: [sh, /etc/levada/entrypoint.sh]

@@ -1,7 +1,7 @@
 openapi: 3.1.0
 info:
   title: Levada
-  version: 0.5.0
+  version: 0.6.0
   license: {name: Apache-2.0, identifier: Apache-2.0}
   description: |
     The REST API of a Levada node: Kafka Connect's own paths, statuses and bodies; `/metrics` and Levada's additions under

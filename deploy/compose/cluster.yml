@@ -3,7 +3,7 @@
 name: levada-cluster
 
 x-node: &node
-  image: levada:0.5.0
+  image: levada:0.6.0
   pull_policy: never
   command: [serve, --join, "levada-1:19092,levada-2:19092,levada-3:19092", --initial-nodes, "3", --connectors, /etc/levada/connectors]
   healthcheck:

@@ -32,12 +32,13 @@ def test_a_file_has_the_version_of_the_workspace(file, text):
 def test_built_in_classes_accept_the_versions_of_earlier_releases(daemons, scratch):
     worker = connect.Connect(daemons().rest_url)
 
-    cases = [("0.1.0", 201), ("[0.1,0.2)", 201), ("0.2.0", 201), ("0.3.0", 201), ("0.4.0", 201), (VERSION, 201), ("0.0.9", 400)]
+    cases = [("0.1.0", 201), ("[0.1,0.2)", 201), ("0.2.0", 201), ("0.3.0", 201), ("0.4.0", 201), ("0.5.0", 201), (VERSION, 201),
+             ("0.0.9", 400)]
     for number, (version, status) in enumerate(cases):
         config = connect.file_sink(scratch / f"out{number}", "t") | {"connector.plugin.version": version}
         assert worker.create(f"c{number}", config).status == status, version
     worker.wait_for_states("c0", "RUNNING", "RUNNING")
 
     for plugin in ("FileStreamSink", connect.JSON):
-        for version in ("0.1.0", "0.2.0", "0.3.0", "0.4.0"):
+        for version in ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"):
             assert worker.get(f"/connector-plugins/{plugin}/config?version={version}").status == 200

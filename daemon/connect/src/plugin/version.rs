@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 /// The versions that select a built-in class, newest first. It runs the configurations of all earlier releases.
-pub const BUILT_IN_VERSIONS: &[&str] = &[env!("CARGO_PKG_VERSION"), "0.4.0", "0.3.0", "0.2.0", "0.1.0"];
+pub const BUILT_IN_VERSIONS: &[&str] = &[env!("CARGO_PKG_VERSION"), "0.5.0", "0.4.0", "0.3.0", "0.2.0", "0.1.0"];
 
 /// The qualifiers that precede a release, oldest first.
 const PRERELEASES: [&[&str]; 5] = [&["alpha", "a"], &["beta", "b"], &["milestone", "m"], &["rc", "cr"], &["snapshot"]];
