@@ -3,7 +3,7 @@
  *
  *     cc -std=c11 -shared -fPIC -I connector-api -o libc_transform.so examples/c-transform/transform.c
  *
- * and put it into a directory of plugin.path. docs/reference/plugin-abi.md describes both layouts.
+ * and put it into a directory of plugin.path. docs/reference/plugin-abi.md leads to both layouts.
  * The daemon's batches are well-formed, so this reader checks no bounds. It assumes a little-endian machine.
  */
 #include "connector.h"

@@ -14,7 +14,7 @@ from .schema import Schema, Type
 Encoder = Callable[[Any], bytes]
 Conversion = Callable[[Any], Any]
 
-# The layout of a batch is described in Levada's docs/reference/plugin-abi.md.
+# The layout of a batch is described in the module `abi::batch` of the crate levada-connector-api.
 SOURCE_HEAD = b"LVB1\1\1\0\0"
 SINK_HEAD = b"LVB1\2\1\0\0"
 NO_INDEX = 0xFFFFFFFF

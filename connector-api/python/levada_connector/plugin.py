@@ -46,7 +46,7 @@ class Connector(Plugin):
     def declaration(self) -> JsonObject:
         """What the connector does with its configuration, such as `{"upsert_key": ["id"]}`.
 
-        Levada's docs/reference/plugin-abi.md lists the members under Declarations.
+        The members are the fields of `Declaration` in the crate levada-connector-api.
         """
         return {}
 

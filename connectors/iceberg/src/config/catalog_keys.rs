@@ -158,7 +158,7 @@ const NO_HADOOP: &str = "Has no effect: Hadoop's file systems are not used.";
 /// Keys of the Java sinks that are accepted and ignored.
 pub(super) const IGNORED: &[Declaration] = &[
     ("iceberg.catalog", Text, "Has no effect: a connector has one catalog, which needs no name."),
-    ("iceberg.control.commit.threads", Int, "Has no effect: a task commits its tables one after another."),
+    ("iceberg.control.commit.threads", Int, "Has no effect: a task commits up to 16 tables at a time."),
     ("iceberg.control.commit.max-consecutive-failures", Int, "Has no effect: a failing table is retried and reported."),
     ("iceberg.control.topic", Text, NO_COORDINATOR),
     ("iceberg.control.group-id-prefix", Text, NO_COORDINATOR),

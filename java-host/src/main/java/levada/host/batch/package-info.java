@@ -1,2 +1,2 @@
-/** Connect records to and from the batch layout of docs/reference/plugin-abi.md. */
+/** Connect records to and from the batch layout of connector-api/src/abi/batch.rs. */
 package levada.host.batch;
