@@ -102,7 +102,9 @@ def readme_query():
 
 
 def test_readme_quick_start_writes_the_table_to_both_targets_and_mirrors_it(checkout):
-    script = quick_start() + readme_query() + blocks("docs/guides/mirroring.md", "sh")[0]
+    # The README promises one commit in all tables, which the catalog serves only if these connectors have moments.
+    has_moment = "levada freshness current --moment >&2\n"
+    script = quick_start() + has_moment + readme_query() + blocks("docs/guides/mirroring.md", "sh")[0]
     output = run_in_one_shell(script, checkout)
     assert sorted(re.findall(r"^(\w+) +public.orders +\d", output, re.MULTILINE)) == ["current", "lake"], output
     assert re.search(r"^orders +equal +3 ", output, re.MULTILINE), output
@@ -114,7 +116,7 @@ def test_readme_quick_start_writes_the_table_to_both_targets_and_mirrors_it(chec
     assert blocks("docs/guides/database-to-files.md", "sh")[0] in script
 
 
-def test_tutorial_delivers_changes_and_recovers_the_failed_record(checkout):
+def test_tutorial_delivers_changes_recovers_the_failed_record_and_shows_the_past(checkout):
     page = "docs/getting-started.md"
     # The test above waits for the default intervals.
     output = run_in_one_shell(fast_quick_start() + "".join(blocks(page, "sh")), checkout)
@@ -130,11 +132,13 @@ def test_tutorial_delivers_changes_and_recovers_the_failed_record(checkout):
     expected = [(1, "tea", "3.00"), (3, "samovar", "180.10"), (4, "sugar", "500.00"), (5, "milk", "1.00")]
     assert quick_start_rows(checkout, columns) == expected
 
-    (views,) = checkout.glob("*/shop.sql")
     (query,) = blocks(page, "sql")
-    with duckdb.connect() as session:
-        session.execute(views.read_text())
-        assert session.sql(query).select(columns).order("id").fetchall() == expected
+    original = [(1, "tea", "3.50"), (2, "cake", "4.25"), (3, "samovar", "180.10")]
+    for name, rows in [("shop.sql", expected), ("past.sql", original)]:
+        (views,) = checkout.glob(f"*/{name}")
+        with duckdb.connect() as session:
+            session.execute(views.read_text())
+            assert session.sql(query).select(columns).order("id").fetchall() == rows, name
 
 
 def test_every_command_of_the_page_for_people_on_call_exists():
