@@ -3613,6 +3613,7 @@ components:
         current_as_of_ms: {type: [integer, "null"], description: A sink's target has every change up to this time; null without evidence}
         can_verify: {type: boolean, description: Whether it can take part in a verification}
         unsent_dead_letters: {type: integer, description: The records in a sink's dead letter queue that have not been resent}
+        unread_topics: {type: array, items: {type: string}, description: The pipeline's topics that a sink does not read; absent from an overview}
         unverified_tables: {type: integer, description: "If a sink has been verified, its tables without a result, such as those written again since"}
         verification:
           type: [object, "null"]

@@ -150,7 +150,11 @@ async fn observe(
         unverified_tables: unverified.get(&member.name).map(Vec::len),
         ..connector(cx, members, member, &copies)
     };
-    let sinks: Vec<_> = members.sinks.iter().map(shown).collect();
+    let shown_sink = |sink: &Member| PipelineConnector {
+        unread_topics: topics.iter().filter(|topic| !members.is_read_by(&sink.name, topic)).cloned().collect(),
+        ..shown(sink)
+    };
+    let sinks: Vec<_> = members.sinks.iter().map(shown_sink).collect();
     let is_retired = members.mirror.as_ref().is_some_and(|mirror| cx.monitor.facts(&mirror.sink()).is_retired());
     let slot = members.source.as_ref().and_then(|source| cx.databases().slot(&source.config));
     let gauge = slot.and_then(|slot| facts.progress.gauges.iter().find(|gauge| gauge.name == slot.gauge()));

@@ -44,6 +44,9 @@ impl Survey {
             ..totals(&tables)
         };
         head.topics.truncate(NAMED_TOPICS);
+        for sink in &mut head.sinks {
+            sink.unread_topics.clear();
+        }
 
         let row = |table: TableStatus| Row { state: state(&table), lowercase_name: table.table.to_lowercase(), table };
         Self { head, rows: tables.into_iter().map(row).collect(), totals }

@@ -13,7 +13,7 @@ use levada_env::{
     Instant,
     time::{self, Duration},
 };
-use levada_rest::v1::{ConnectorSummary, Pipeline};
+use levada_rest::v1::Pipeline;
 use levada_verify::{Completeness, Counts, Report, Request, RowReport, State, TableReport, Verdict};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -108,23 +108,19 @@ async fn cancel_all(rest: &Rest, pipeline: &Pipeline) -> Result<(), CliError> {
 /// Verifies one sink at a time, so that the source's database has the load of a single scan.
 fn verify_all(rest: &Rest, pipeline: &Pipeline, arguments: &VerifyArgs) -> Result<(), CliError> {
     let format = arguments.access.output;
-    let connectors = block_on(async { Ok(rest.get(&["v1", "connectors"]).await?) })?;
-    let connectors: Vec<ConnectorSummary> = decode(&connectors)?;
 
     let mut reports = Vec::new();
     let mut names = Vec::new();
     let mut failures = Vec::new();
     for sink in &pipeline.sinks {
         let name = &sink.name;
-        let topics = connectors.iter().find(|one| one.name == *name).map(|one| one.topics.as_slice());
-        let (data, report) =
-            match verify_plan::request_for(pipeline, sink, topics.unwrap_or_default(), request(arguments)) {
-                Ok(request) => verify(rest, name, request, arguments.yes)?,
-                Err(reason) => {
-                    output::say(&format!("sink {name} is not verified: {reason}"));
-                    continue;
-                }
-            };
+        let (data, report) = match verify_plan::request_for(pipeline, sink, request(arguments)) {
+            Ok(request) => verify(rest, name, request, arguments.yes)?,
+            Err(reason) => {
+                output::say(&format!("sink {name} is not verified: {reason}"));
+                continue;
+            }
+        };
 
         if format == Format::Table {
             let gap = if reports.is_empty() { "" } else { "\n" };

@@ -12,19 +12,18 @@ pub(super) enum Skip {
     OtherTables,
 }
 
-/// The part of `request` for a sink that reads `topics`.
+/// The part of `request` for one sink.
 pub(super) fn request_for(
     pipeline: &Pipeline,
     sink: &PipelineConnector,
-    topics: &[String],
     mut request: Request,
 ) -> Result<Request, Skip> {
     if !sink.can_verify {
         return Err(Skip::NotVerifiable);
     }
 
-    if !request.tables.is_empty() && !topics.is_empty() {
-        request.tables.retain(|table| !is_unread(pipeline, topics, table));
+    if !request.tables.is_empty() {
+        request.tables.retain(|table| !is_unread(pipeline, sink, table));
         if request.tables.is_empty() {
             return Err(Skip::OtherTables);
         }
@@ -38,9 +37,9 @@ pub(super) fn request_for(
 }
 
 /// Whether a table is known to be in another topic. An unknown name is left to the sink, which may have such a table.
-fn is_unread(pipeline: &Pipeline, topics: &[String], name: &str) -> bool {
+fn is_unread(pipeline: &Pipeline, sink: &PipelineConnector, name: &str) -> bool {
     let is_named =
         |table: &&TableStatus| table.table == name || table.table.split_once('.').is_some_and(|(_, bare)| bare == name);
     let mut own = pipeline.tables.iter().filter(is_named).filter_map(|table| table.topic.as_ref()).peekable();
-    own.peek().is_some() && own.all(|topic| pipeline.topics.contains(topic) && !topics.contains(topic))
+    own.peek().is_some() && own.all(|topic| sink.unread_topics.contains(topic))
 }

@@ -79,6 +79,9 @@ pub struct PipelineConnector {
     pub lag: Option<u64>,
     /// The other pipelines whose topics a sink reads.
     pub shared_with: Vec<String>,
+    /// The pipeline's topics that a sink does not read. An overview omits them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unread_topics: Vec<String>,
     /// A sink's target has every change up to this time, in milliseconds since the epoch. `None` without evidence.
     pub current_as_of_ms: Option<i64>,
     /// Whether it can take part in a verification.
