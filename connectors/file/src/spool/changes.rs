@@ -10,10 +10,9 @@ use levada_connector_importer::{
     Question,
     kinds::{FILE_CHANGED, FILE_PARTLY_SENT},
 };
-use levada_connector_support::local_files;
 use std::{
     collections::VecDeque,
-    fs::OpenOptions,
+    fs::File,
     io::{self, BufReader, Read},
     os::unix::fs::FileExt,
     path::PathBuf,
@@ -63,10 +62,9 @@ pub(super) struct Comparison {
     pub finding: Option<Diagnostic>,
 }
 
-/// Reads the file, and compares its beginning with what was sent.
-pub(super) fn compare(file: &InputFile, sent: Sent) -> io::Result<Comparison> {
-    let handle = local_files::open(&file.path, OpenOptions::new().read(true))?;
-    let mut content = CrcReader::new(BufReader::with_capacity(128 * 1024, (&handle).take(file.length)));
+/// Reads the file from `handle`, and compares its beginning with what was sent.
+pub(super) fn compare(file: &InputFile, handle: &File, sent: Sent) -> io::Result<Comparison> {
+    let mut content = CrcReader::new(BufReader::with_capacity(128 * 1024, handle.take(file.length)));
 
     let common = io::copy(&mut content.by_ref().take(sent.length), &mut io::sink())?;
     let begins_alike = common == sent.length && u64::from(content.crc().sum()) == sent.checksum;

@@ -1,6 +1,6 @@
 //! Keys of SpoolDir's connectors.
 
-use super::directory::{Cleanup, DirectorySettings, InputFile, Sorting};
+use super::directory::{Cleanup, DirectorySettings, Sorting};
 use crate::kinds::IGNORED_SCHEMA;
 use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, ConnectorError, Diagnostic, Result, config::KeyError};
 use levada_connector_file_sink::partition::Zone;
@@ -506,8 +506,8 @@ impl TaskSettings {
     }
 
     /// Starts the import of a file.
-    pub(super) fn open(&self, file: &InputFile) -> levada_formats::Result<Import> {
-        Import::open(RawFile::open(&file.path, &file.relative_name())?, &self.method, &self.topic, self.limits)
+    pub(super) fn import(&self, file: RawFile) -> levada_formats::Result<Import> {
+        Import::open(file, &self.method, &self.topic, self.limits)
     }
 
     /// Parses the configuration of a CSV task.

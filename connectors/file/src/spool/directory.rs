@@ -3,6 +3,7 @@
 use crate::{hash::hash, tail::FileId};
 use levada_connector_api::{ConnectorError, Rejection, SourceOffset, inventory::FileFilter, java_text::civil};
 use levada_connector_importer::{
+    RawFile,
     growing::{self, UNTERMINATED_WAITS},
     is_auxiliary,
 };
@@ -14,7 +15,7 @@ use levada_java_compat::regex::JavaRegex;
 use serde_json::json;
 use std::{
     borrow::Cow,
-    fs::{self, File, Metadata, OpenOptions},
+    fs::{self, DirEntry, File, Metadata, OpenOptions},
     io,
     os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
@@ -117,6 +118,10 @@ impl InputFile {
     /// Its path below the input directory, as in its offset and in reports.
     pub(super) fn relative_name(&self) -> Cow<'_, str> {
         self.relative.to_string_lossy()
+    }
+
+    pub(super) fn open(&self) -> levada_formats::Result<RawFile> {
+        RawFile::open(&self.path, &self.relative_name())
     }
 
     /// Distinguishes a report on it from one on an earlier file with its name.
@@ -235,7 +240,7 @@ impl DirectorySettings {
 
                 let path = entry.path();
                 // A file may be gone since the directory was read.
-                let Ok(metadata) = fs::metadata(&path) else { continue };
+                let Ok(metadata) = target_metadata(&entry) else { continue };
                 if metadata.is_dir() {
                     let is_ours = [self.error.as_ref(), self.finished()].into_iter().flatten().any(|own| *own == path);
                     if self.recursive && !is_ours && !path.is_symlink() && local_files::check(&path).is_ok() {
@@ -381,6 +386,12 @@ impl DirectorySettings {
         }
         Ok(target)
     }
+}
+
+/// The metadata of an entry, or of its target if it is a link. Only a link costs the lookup of a whole path.
+fn target_metadata(entry: &DirEntry) -> io::Result<Metadata> {
+    let metadata = entry.metadata()?;
+    if metadata.is_symlink() { fs::metadata(entry.path()) } else { Ok(metadata) }
 }
 
 fn change_time(metadata: &Metadata) -> SystemTime {

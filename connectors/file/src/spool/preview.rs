@@ -68,7 +68,7 @@ fn read(
     collector: &mut Collector,
     check_until: Instant,
 ) -> levada_formats::Result<Vec<Diagnostic>> {
-    let mut import = settings.open(file)?;
+    let mut import = settings.import(file.open()?)?;
     let is_checked = import.check(check_until, None)?;
     if let Ok(Verdict::Wait(question)) = Verdict::of(&import, None, settings.on_doubt, columns, None) {
         return Ok(vec![question.wait_report(connector)]);

@@ -8,16 +8,13 @@ use super::{
     renames::{Contents, Earlier, content_of, parts},
 };
 use levada_connector_api::{
-    Checkpoint, Diagnostic, Headers, Result, SourceOffset, SourcePartition, SourceTaskContext,
-    packed::{PackedBatch, PolledRecord},
+    Checkpoint, Diagnostic, Headers, Result, SourceOffset, SourcePartition, SourceTaskContext, packed::PolledRecord,
 };
-use levada_connector_importer::{Import, Versions};
+use levada_connector_importer::{Batch, Import, Versions};
 use levada_formats::FormatError;
 use serde_json::json;
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Instant};
+use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Instant};
 
-/// Memory of records after which a batch ends (invariant 9).
-const BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// The approximate memory of a record besides its key and value, mostly for its headers.
 const RECORD_OVERHEAD_BYTES: usize = 1024;
 
@@ -79,7 +76,7 @@ impl Current {
 /// Reads a task's files, and remembers what it has sent of those that have a checksum. Their committed offsets may be older.
 #[derive(Default)]
 pub(super) struct Reader {
-    sent: BTreeMap<PathBuf, Sent>,
+    sent: HashMap<PathBuf, Sent>,
     contents: Contents,
 }
 
@@ -95,20 +92,22 @@ impl Reader {
         stored: Option<&SourceOffset>,
         last_read: Option<&InputFile>,
     ) -> levada_formats::Result<Current> {
-        let mut import = settings.open(file)?;
+        let mut raw = file.open()?;
         let is_resumed = from > 0;
 
         let mut checksum = None;
+        let mut decompressed = Ok(None);
         let mut resend = None;
         let mut has_grown = false;
         let mut is_unchanged = false;
         let directory = &settings.directory;
         if directory.is_import && matches!(directory.cleanup, Cleanup::Keep) {
             let sent = self.sent.get(&file.path).copied().or_else(|| stored.and_then(Sent::of));
-            let comparison = changes::compare(file, sent.unwrap_or_default())
+            let comparison = changes::compare(file, &raw.bytes()?, sent.unwrap_or_default())
                 .map_err(|error| FormatError::file(format!("it can't be read: {error}")))?;
             from = from.max(comparison.from);
             checksum = Some(comparison.checksum);
+            decompressed = raw.decompressed_checksum(settings.limits);
             resend = comparison.finding;
             has_grown = comparison.has_grown;
             is_unchanged = sent.is_some_and(|sent| sent.has_bytes(file.length, comparison.checksum));
@@ -119,7 +118,10 @@ impl Reader {
             has_grown = true;
         }
 
-        let content = checksum.map(|checksum| content_of(file, checksum, settings, &mut import)).transpose()?;
+        // The import's error comes first, because it says more about a damaged file.
+        let mut import = settings.import(raw)?;
+        let decompressed = decompressed?;
+        let content = checksum.map(|checksum| content_of(file, checksum, decompressed, &mut import));
         if is_resumed && settings.versions.is_none() {
             import.skip_check();
         }
@@ -187,17 +189,20 @@ impl Reader {
         current: &mut Current,
         settings: &TaskSettings,
         versions: Option<&mut Versions>,
-        batch: &mut PackedBatch,
+        batch: &mut Batch,
         deadline: Instant,
     ) -> levada_formats::Result<Stage> {
         if !current.import.skip_sent(deadline)? {
             return Ok(Stage::More);
         }
 
-        batch.records.reserve(settings.batch_size.min(BATCH_BYTES / RECORD_OVERHEAD_BYTES));
+        // A file that has filled one batch probably fills the next.
+        if current.is_partly_sent {
+            batch.records.reserve(settings.batch_size.min(Batch::MAX_BYTES / RECORD_OVERHEAD_BYTES));
+        }
+
         let mut done = false;
-        let mut bytes = 0;
-        while batch.records.len() < settings.batch_size && bytes < BATCH_BYTES {
+        while batch.has_room(settings.batch_size) {
             let Some((mut record, size)) = current.import.next_record()? else {
                 done = true;
                 break;
@@ -205,7 +210,7 @@ impl Reader {
 
             // Records that are skipped after a restart also count toward the batch size, so that the poll returns in
             // time.
-            bytes += size.memory() + RECORD_OVERHEAD_BYTES;
+            batch.bytes += size.memory() + RECORD_OVERHEAD_BYTES;
             let place = current.import.offset();
             if current.from == 0 || place > current.from {
                 describe(&mut record, settings, &current.file, || current.headers.at(place));

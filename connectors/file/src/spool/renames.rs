@@ -3,10 +3,10 @@
 //! The content of each file that stays in place has an offset, which names the last file that had it. So has the content
 //! of each file in an archive.
 
-use super::{config::TaskSettings, directory::InputFile};
+use super::directory::InputFile;
 use crate::hash::hash;
 use levada_connector_api::{Checkpoint, Result, SourceOffset, SourcePartition, SourceTaskContext};
-use levada_connector_importer::{Import, RawFile, Repeat};
+use levada_connector_importer::{Import, Repeat};
 use serde_json::{Value as Json, json};
 use std::{collections::HashMap, fs, os::unix::fs::MetadataExt, path::Path, sync::Arc};
 
@@ -46,18 +46,18 @@ pub(super) struct Part<'a> {
 #[derive(Default)]
 pub(super) struct Contents(HashMap<String, SourceOffset>);
 
-/// Identifies the content of a file whose bytes have this checksum. The import identifies a large compressed one.
+/// Identifies the content of a file whose bytes have this checksum, by its `decompressed` length and checksum if it has
+/// them. The import identifies a large compressed one.
 pub(super) fn content_of(
     file: &InputFile,
     checksum: u32,
-    settings: &TaskSettings,
+    decompressed: Option<(u64, u32)>,
     import: &mut Import,
-) -> levada_formats::Result<String> {
-    let decompressed = RawFile::open(&file.path, &file.name)?.decompressed_checksum(settings.limits)?;
+) -> String {
     if decompressed.is_none() {
         import.identify_large_content();
     }
-    Ok(content_text(decompressed.unwrap_or((file.length, checksum))))
+    content_text(decompressed.unwrap_or((file.length, checksum)))
 }
 
 fn content_text((length, checksum): (u64, u32)) -> String {

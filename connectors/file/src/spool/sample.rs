@@ -1,7 +1,7 @@
 //! Gives the importer the waiting files, from which a new topic takes its types.
 
 use super::{config::TaskSettings, directory::InputFile};
-use levada_connector_importer::{Method, RawFile, Sample, TopicColumns};
+use levada_connector_importer::{Method, Sample, TopicColumns};
 use std::time::Instant;
 
 /// `None` unless the topic needs a sample, and several tables wait.
@@ -17,5 +17,5 @@ pub(super) fn start(settings: &TaskSettings, known: &TopicColumns) -> Option<Sam
 
 /// Reads files until the deadline. Returns whether `known` has the sample's types.
 pub(super) fn advance(sample: &mut Sample<InputFile>, known: &mut TopicColumns, deadline: Instant) -> bool {
-    sample.advance(known, deadline, |file| RawFile::open(&file.path, &file.relative_name()).ok())
+    sample.advance(known, deadline, |file| file.open().ok())
 }

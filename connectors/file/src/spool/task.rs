@@ -18,13 +18,13 @@ use levada_connector_api::{
     SourceTaskContext, packed::PackedBatch,
 };
 use levada_connector_importer::{
-    Admission, Arrival, Finished, Method, OnDoubt, Question, Sample, TopicColumns, Verdict, Versions,
-    kinds::FILE_PARTLY_SENT,
+    Admission, Arrival, Batch, Batcher, FileSteps, Finished, Method, OnDoubt, Question, Sample, TopicColumns, Verdict,
+    Versions, kinds::FILE_PARTLY_SENT,
 };
 use levada_formats::FormatError;
 use serde_json::json;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{HashMap, VecDeque},
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
@@ -35,7 +35,7 @@ type ReadConfig = fn(&Config) -> Result<TaskSettings>;
 /// Reads the files of one task configuration.
 pub(super) struct SpoolTask {
     read_config: ReadConfig,
-    running: Option<Running>,
+    running: Option<(Batcher, Running)>,
 }
 
 struct Running {
@@ -49,7 +49,7 @@ struct Running {
     /// The files that the last scan found, in order.
     found: VecDeque<InputFile>,
     /// Files that were read and are waiting for their records to be acknowledged, and files that stay in place.
-    read: BTreeMap<PathBuf, InputFile>,
+    read: HashMap<PathBuf, InputFile>,
     checkpoints: Vec<Checkpoint>,
     reader: Reader,
     moved: MovedFiles,
@@ -93,14 +93,15 @@ impl SourceTask for SpoolTask {
         }
 
         let reports_acknowledgements = context.request_acknowledged();
-        self.running = Some(Running {
+        let batcher = Batcher::new(Arc::clone(&context), settings.batch_size);
+        let running = Running {
             context,
             settings,
             reports_acknowledgements,
             current: None,
             is_revalidating: false,
             found: VecDeque::new(),
-            read: BTreeMap::new(),
+            read: HashMap::new(),
             checkpoints: Vec::new(),
             reader: Reader::default(),
             moved: MovedFiles::default(),
@@ -109,7 +110,8 @@ impl SourceTask for SpoolTask {
             versions,
             reports,
             failure: None,
-        });
+        };
+        self.running = Some((batcher, running));
         Ok(())
     }
 
@@ -118,32 +120,18 @@ impl SourceTask for SpoolTask {
     }
 
     fn poll_packed(&mut self, max_wait: Duration) -> Result<PackedBatch> {
-        let running = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("poll before start"))?;
-        let deadline = Instant::now() + max_wait;
-        loop {
-            if let Some(failure) = running.failure.take() {
-                return Err(failure);
-            }
-            let batch = running.step(deadline)?;
-            let left = deadline.saturating_duration_since(Instant::now());
-            let has_some = !batch.records.is_empty() || !batch.checkpoints.is_empty();
-            if has_some || left.is_zero() || running.context.cancelled() {
-                return Ok(batch);
-            }
-            if running.current.is_none() && running.found.is_empty() && running.failure.is_none() {
-                running.context.wait(left.min(running.settings.empty_wait));
-            }
-        }
+        let (batcher, running) = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("poll before start"))?;
+        batcher.poll(running, max_wait)
     }
 
     fn acknowledged(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) {
-        if let Some(running) = &mut self.running {
+        if let Some((_, running)) = &mut self.running {
             running.in_log(offsets);
         }
     }
 
     fn committed(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) -> Result<()> {
-        if let Some(running) = self.running.as_mut().filter(|running| !running.reports_acknowledgements) {
+        if let Some((_, running)) = self.running.as_mut().filter(|(_, running)| !running.reports_acknowledgements) {
             running.in_log(offsets);
         }
         Ok(())
@@ -154,7 +142,7 @@ impl SourceTask for SpoolTask {
     }
 
     fn stop(&mut self) {
-        if let Some(running) = self.running.take()
+        if let Some((_, running)) = self.running.take()
             && let Some(current) = &running.current
         {
             running.settings.directory.remove_marker(&current.file);
@@ -166,14 +154,17 @@ impl SourceTask for SpoolTask {
     }
 }
 
-impl Running {
-    /// Reads until the poll's deadline or the end of a batch.
-    fn step(&mut self, deadline: Instant) -> Result<PackedBatch> {
-        let mut batch = PackedBatch { records: Vec::new(), checkpoints: std::mem::take(&mut self.checkpoints) };
+impl FileSteps for Running {
+    fn step(&mut self, deadline: Instant) -> Result<Batch> {
+        if let Some(failure) = self.failure.take() {
+            return Err(failure);
+        }
         if self.current.is_none() {
             self.next_file()?;
-            batch.checkpoints.extend(self.versions.iter_mut().flat_map(Versions::review_checkpoints));
         }
+
+        let mut batch = Batch::of_checkpoints(std::mem::take(&mut self.checkpoints));
+        batch.checkpoints.extend(self.versions.iter_mut().flat_map(Versions::review_checkpoints));
         if let Some(sample) = &mut self.sample
             && !sample::advance(sample, &mut self.columns, deadline)
         {
@@ -216,6 +207,16 @@ impl Running {
         Ok(batch)
     }
 
+    fn has_work(&self) -> bool {
+        self.current.is_some() || !self.found.is_empty() || self.failure.is_some()
+    }
+
+    fn idle_time(&self) -> Duration {
+        self.settings.empty_wait
+    }
+}
+
+impl Running {
     /// Opens the next file.
     fn next_file(&mut self) -> Result<()> {
         if self.found.is_empty() {
@@ -239,7 +240,7 @@ impl Running {
             })?;
             self.versions.iter_mut().for_each(Versions::note_scan);
 
-            if !files.is_empty() && self.sample.is_none() {
+            if self.sample.is_none() && files.iter().any(|file| self.columns.needs_sample_for(&file.name)) {
                 self.sample = sample::start(&self.settings, &self.columns);
             }
             self.found = files.into();
@@ -419,7 +420,7 @@ impl Running {
             (false, false) => InTarget::Nothing,
         };
 
-        // The next poll fails, so that this one still returns its records and checkpoints.
+        // The next step fails, so that this one still returns its records and checkpoints.
         if let Err(failure) = self.reports.reject(&self.settings, file, reason, in_target) {
             self.failure = Some(failure);
         }
@@ -431,15 +432,23 @@ impl Running {
             return;
         }
 
-        for (partition, offset) in offsets {
-            let of_offset = |file: &&InputFile| {
-                partition.get("fileName").and_then(serde_json::Value::as_str) == Some(&*file.relative_name())
-                    && file.progress(offset).1
-                    && offset.contains_key("length")
-            };
-            if let Some(file) = self.read.values().find(of_offset).cloned() {
-                self.finish(&file, partition);
+        // Names that are not valid UTF-8 may be equal in an offset.
+        let mut by_name: HashMap<_, Vec<_>> = HashMap::new();
+        for file in self.read.values() {
+            by_name.entry(file.relative_name()).or_default().push(file);
+        }
+
+        let mut finished = Vec::new();
+        for (partition, offset) in offsets.iter().filter(|(_, offset)| offset.contains_key("length")) {
+            let name = partition.get("fileName").and_then(serde_json::Value::as_str);
+            let Some(files) = name.and_then(|name| by_name.get_mut(name)) else { continue };
+            if let Some(index) = files.iter().position(|file| file.progress(offset).1) {
+                finished.push((files.swap_remove(index).clone(), partition));
             }
+        }
+
+        for (file, partition) in finished {
+            self.finish(&file, partition);
         }
     }
 

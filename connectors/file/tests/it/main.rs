@@ -17,6 +17,7 @@ mod moved_output;
 mod refills;
 mod rotation;
 mod sink;
+mod small_files;
 mod source;
 mod spool;
 mod spool_formats;

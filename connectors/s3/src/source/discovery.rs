@@ -187,6 +187,11 @@ impl Discovery {
         if self.next.is_some() { None } else { self.found.pop_first().map(|(_, found)| found) }
     }
 
+    /// Whether [`Self::take`] has an object.
+    pub(super) fn has_next(&self) -> bool {
+        self.next.is_none() && !self.found.is_empty()
+    }
+
     /// The objects of the listing that are yet to be read.
     pub(super) fn waiting(&self) -> impl Iterator<Item = &Candidate> {
         self.found.values()

@@ -86,7 +86,7 @@ impl Importing {
     ) -> bool {
         // The object's own download ends first, so that its connection is not left idle.
         let is_downloaded = self.import.as_ref().is_some_and(Import::is_checking);
-        if self.sample.is_none() && is_downloaded && columns.needs_sample() {
+        if self.sample.is_none() && is_downloaded && columns.needs_sample_for(&self.candidate.object.key) {
             let others = waiting.filter(|other| other.selected.topic == self.candidate.selected.topic);
             let objects = [self.candidate.object.clone()].into_iter().chain(others.map(|other| other.object.clone()));
             self.sample = Sample::of(&self.method, settings.limits, objects.map(|object| (object.key.clone(), object)));
@@ -146,7 +146,7 @@ impl Importing {
             }
 
             self.import = Some(import);
-            if is_detected && columns.needs_sample() {
+            if is_detected && columns.needs_sample_for(&object.key) {
                 return Ok(false);
             }
         }

@@ -9,6 +9,10 @@ use std::{
     io::{self, Seek, Write},
 };
 
+/// The limits of a download's buffer. A store may return more than the listed size, if it decompresses the object.
+const MIN_BUFFER_BYTES: u64 = 16 * 1024;
+const MAX_BUFFER_BYTES: u64 = 256 * 1024;
+
 /// A download in progress.
 pub(super) struct LocalCopy {
     key: String,
@@ -21,7 +25,8 @@ impl LocalCopy {
     pub(super) fn start(bucket: &Bucket, object: &Listed) -> Result<Self> {
         let download = bucket.open(object, 0)?;
         let file = tempfile::tempfile_in(spill_directory()).map_err(|cause| no_space(&object.key, &cause))?;
-        Ok(Self { key: object.key.clone(), download, file, buffer: vec![0; 256 * 1024] })
+        let buffer_bytes = object.size.unwrap_or(u64::MAX).clamp(MIN_BUFFER_BYTES, MAX_BUFFER_BYTES);
+        Ok(Self { key: object.key.clone(), download, file, buffer: vec![0; buffer_bytes as usize] })
     }
 
     /// Copies the next bytes. Returns whether the copy is complete.

@@ -7,14 +7,22 @@ use super::{discovery::Candidate, lane::content_id};
 use levada_connector_api::{Checkpoint, Result, SourceOffset, SourcePartition, SourceTaskContext};
 use levada_connector_importer::{Import, Repeat, Versions};
 use serde_json::json;
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
 
 /// The contents that stay in memory (invariant 9). Earlier ones are looked up in the committed offsets.
 const MAX_RECENT: usize = 4096;
 
-/// The latest offsets that this task has emitted, by content.
+/// The latest offsets that this task has emitted.
 #[derive(Default)]
-pub(super) struct Repeats(VecDeque<(String, SourceOffset)>);
+pub(super) struct Repeats {
+    /// By content, each with the number of its entries in `order`.
+    recent: HashMap<String, (usize, SourceOffset)>,
+    /// The contents as they were emitted, oldest first.
+    order: VecDeque<String>,
+}
 
 /// How a valid object relates to the imported ones.
 #[derive(Default)]
@@ -45,7 +53,7 @@ impl Repeats {
         for (name, (length, crc)) in whole.chain(members) {
             let is_whole = *name == object.key;
             let content = format!("{length}:{crc:08x}:{}", selected.topic);
-            let stored = match self.0.iter().rfind(|(recent, _)| *recent == content) {
+            let stored = match self.recent.get(&content) {
                 Some((_, offset)) => Some(offset.clone()),
                 None => context.offsets(&[partition(&content)])?.pop().flatten(),
             };
@@ -76,8 +84,19 @@ impl Repeats {
 
     /// Notes an object that has ended with the first `after` records of a batch.
     pub(super) fn add(&mut self, compared: &Compared, after: usize) -> Vec<Checkpoint> {
-        self.0.extend(compared.offsets.iter().cloned());
-        self.0.drain(..self.0.len().saturating_sub(MAX_RECENT));
+        for (content, offset) in &compared.offsets {
+            let (entries, latest) = self.recent.entry(content.clone()).or_default();
+            *entries += 1;
+            latest.clone_from(offset);
+            self.order.push_back(content.clone());
+        }
+
+        for oldest in self.order.drain(..self.order.len().saturating_sub(MAX_RECENT)) {
+            match self.recent.get_mut(&oldest) {
+                Some((entries @ 2.., _)) => *entries -= 1,
+                _ => drop(self.recent.remove(&oldest)),
+            }
+        }
 
         let offsets = compared.offsets.iter();
         offsets.map(|(content, offset)| Checkpoint::new(after, Arc::new(partition(content)), offset.clone())).collect()

@@ -20,7 +20,7 @@ use levada_connector_api::{
     packed::{PackedBatch, PolledRecord},
 };
 use levada_connector_importer::{
-    Finished, Import, Method, OnDoubt, Question, Repeat, TopicColumns, Versions,
+    Batch, Batcher, FileSteps, Finished, Import, Method, OnDoubt, Question, Repeat, TopicColumns, Versions,
     kinds::{FILE_CHANGED, FILE_PARTLY_SENT, FILE_REJECTED},
 };
 use levada_formats::ValueSize;
@@ -30,14 +30,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Memory of records after which a batch ends (invariant 9).
-const BATCH_BYTES: usize = 8 * 1024 * 1024;
-
 /// Reads the objects of its lanes.
 pub(super) struct BucketSourceTask {
     class: &'static SourceClass,
     is_preview: bool,
-    running: Option<Running>,
+    running: Option<(Batcher, Running)>,
 }
 
 struct Running {
@@ -130,7 +127,12 @@ impl SourceTask for BucketSourceTask {
         let versions = policy.map(|policy| Versions::load(&context, policy)).transpose()?;
         let unfinished = versions.as_ref().map(Versions::unfinished).transpose()?.flatten();
 
-        self.running = Some(Running {
+        let mut batcher = Batcher::new(Arc::clone(&context), settings.batch);
+        if self.is_preview {
+            batcher = batcher.without_joining();
+        }
+
+        let running = Running {
             settings,
             context,
             bucket,
@@ -142,7 +144,8 @@ impl SourceTask for BucketSourceTask {
             repeats: Repeats::default(),
             unfinished,
             next_listing,
-        });
+        };
+        self.running = Some((batcher, running));
         Ok(())
     }
 
@@ -151,8 +154,9 @@ impl SourceTask for BucketSourceTask {
     }
 
     fn poll_packed(&mut self, max_wait: Duration) -> Result<PackedBatch> {
-        let running = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("the task has not been started"))?;
-        match running.poll(Instant::now() + max_wait) {
+        let (batcher, running) =
+            self.running.as_mut().ok_or_else(|| ConnectorError::fatal("the task has not been started"))?;
+        match batcher.poll(running, max_wait) {
             Err(error) if error.kind == ErrorKind::Retriable => {
                 running.bucket.health.set_stall(Some(error.to_string()));
                 running.reading = None;
@@ -183,62 +187,59 @@ impl SourceTask for BucketSourceTask {
     }
 }
 
-impl Running {
-    fn poll(&mut self, end: Instant) -> Result<PackedBatch> {
+impl FileSteps for Running {
+    fn step(&mut self, deadline: Instant) -> Result<Batch> {
         self.check_unfinished()?;
 
-        loop {
-            if self.context.cancelled() {
-                return Ok(PackedBatch::default());
-            }
-            if let Some(reading) = self.reading.take() {
-                return self.read(reading, end);
-            }
-
-            let checkpoints = self.versions.as_mut().map(Versions::review_checkpoints).unwrap_or_default();
-            if !checkpoints.is_empty() {
-                return Ok(PackedBatch { records: Vec::new(), checkpoints });
-            }
-
-            if let Some(candidate) = self.discovery.take() {
-                let change = self.change_of(&candidate)?;
-                // `preset=table` compares the rows itself.
-                if let (Change::Metadata(digest), None) = (change, &self.versions) {
-                    tracing::info!(key = candidate.object.key, "skipping a new version that has the same bytes");
-                    return self.finished(&candidate, None, Some(digest), PackedBatch::default());
-                }
-
-                if let Change::Growth(sent) = change
-                    && !self.settings.detects()
-                    && self.settings.on_doubt == OnDoubt::Wait
-                {
-                    return self.hold_grown(&candidate, sent);
-                }
-
-                let (start, resend) = self.start_of(&candidate, change)?;
-                let sent = start.records;
-                match self.open(candidate.clone(), start, change, resend) {
-                    Ok(reading) => self.reading = Some(reading),
-                    Err(error) => return self.skip_or_fail(&candidate, sent, error, PackedBatch::default()),
-                }
-            } else {
-                let now = Instant::now();
-                if now < self.next_listing {
-                    let wait = self.next_listing.min(end).saturating_duration_since(now);
-                    if self.context.wait(wait) || Instant::now() >= end {
-                        return Ok(PackedBatch::default());
-                    }
-                } else if self.list()? {
-                    let is_resending = self.versions.as_mut().map_or(Ok(false), Versions::begin_resend)?;
-                    let soon = self.settings.interval.min(Duration::from_millis(SETTLE_MS.unsigned_abs()));
-                    let wait = if self.discovery.has_more() || is_resending { soon } else { self.settings.interval };
-                    self.next_listing = Instant::now() + wait;
-                } else if Instant::now() >= end {
-                    // The next poll requests the next page.
-                    return Ok(PackedBatch::default());
-                }
-            }
+        if let Some(reading) = self.reading.take() {
+            return self.read(reading, deadline);
         }
+        if let Some(candidate) = self.discovery.take() {
+            return self.begin(&candidate);
+        }
+
+        if Instant::now() >= self.next_listing && self.list()? {
+            let is_resending = self.versions.as_mut().map_or(Ok(false), Versions::begin_resend)?;
+            let soon = self.settings.interval.min(Duration::from_millis(SETTLE_MS.unsigned_abs()));
+            let wait = if self.discovery.has_more() || is_resending { soon } else { self.settings.interval };
+            self.next_listing = Instant::now() + wait;
+        }
+        Ok(Batch::of_checkpoints(self.versions.as_mut().map(Versions::review_checkpoints).unwrap_or_default()))
+    }
+
+    fn has_work(&self) -> bool {
+        self.reading.is_some() || self.discovery.has_next()
+    }
+
+    fn idle_time(&self) -> Duration {
+        self.next_listing.saturating_duration_since(Instant::now())
+    }
+}
+
+impl Running {
+    /// Opens an object. Returns its checkpoint if it is not read.
+    fn begin(&mut self, candidate: &Candidate) -> Result<Batch> {
+        let change = self.change_of(candidate)?;
+        // `preset=table` compares the rows itself.
+        if let (Change::Metadata(digest), None) = (change, &self.versions) {
+            tracing::info!(key = candidate.object.key, "skipping a new version that has the same bytes");
+            return self.finished(candidate, None, Some(digest), Batch::default());
+        }
+
+        if let Change::Growth(sent) = change
+            && !self.settings.detects()
+            && self.settings.on_doubt == OnDoubt::Wait
+        {
+            return self.hold_grown(candidate, sent);
+        }
+
+        let (start, resend) = self.start_of(candidate, change)?;
+        let sent = start.records;
+        match self.open(candidate.clone(), start, change, resend) {
+            Ok(reading) => self.reading = Some(reading),
+            Err(error) => return self.skip_or_fail(candidate, sent, error, Batch::default()),
+        }
+        Ok(Batch::default())
     }
 
     /// Reads a page of the listing, and reviews its finished objects. Returns whether the listing has ended.
@@ -369,8 +370,8 @@ impl Running {
     }
 
     /// The next records of an object.
-    fn read(&mut self, mut reading: OpenObject, end: Instant) -> Result<PackedBatch> {
-        let mut batch = PackedBatch::default();
+    fn read(&mut self, mut reading: OpenObject, end: Instant) -> Result<Batch> {
+        let mut batch = Batch::default();
         let progress = self.fill(&mut reading, &mut batch, end);
         let (candidate, current) = reading.position();
 
@@ -413,7 +414,7 @@ impl Running {
     }
 
     /// Adds records to a batch.
-    fn fill(&mut self, reading: &mut OpenObject, batch: &mut PackedBatch, end: Instant) -> Result<Progress> {
+    fn fill(&mut self, reading: &mut OpenObject, batch: &mut Batch, end: Instant) -> Result<Progress> {
         if let OpenObject::Imported(importing) = reading {
             let topic = &importing.candidate.selected.topic;
             let columns = match (self.columns.entry(Arc::clone(topic)), &self.settings.import) {
@@ -458,14 +459,13 @@ impl Running {
 
         let headers = self.settings.has_object_headers.then(|| object_headers(&reading.position().0.object));
 
-        let mut bytes = 0;
-        while batch.records.len() < self.settings.batch && bytes < BATCH_BYTES {
+        while batch.has_room(self.settings.batch) {
             let Some((mut record, size)) = reading.next(&self.settings)? else { return Ok(Progress::Ended) };
             if let Some(headers) = &headers {
                 record.to_mut().headers.extend(headers.iter().cloned());
             }
 
-            bytes += size_of_val(&record) + size.memory();
+            batch.bytes += size_of_val(&record) + size.memory();
             batch.records.push(record);
         }
         Ok(Progress::More)
@@ -481,8 +481,8 @@ impl Running {
         candidate: &Candidate,
         sent: u64,
         mut error: ConnectorError,
-        batch: PackedBatch,
-    ) -> Result<PackedBatch> {
+        batch: Batch,
+    ) -> Result<Batch> {
         if error.kind == ErrorKind::Data {
             error.message = match sent {
                 0 => format!("{}. No record of it was sent", error.message),
@@ -523,7 +523,7 @@ impl Running {
     }
 
     /// Stores the contents of an imported object that has sent records, and returns the one that its lane remembers.
-    fn note_content(&mut self, reading: &OpenObject, batch: &mut PackedBatch) -> Option<u64> {
+    fn note_content(&mut self, reading: &OpenObject, batch: &mut Batch) -> Option<u64> {
         let OpenObject::Imported(importing) = reading else { return None };
         if importing.content().is_none() || importing.current.records == 0 {
             return None;
@@ -534,7 +534,7 @@ impl Running {
     }
 
     /// Holds an object that begins with the bytes that were `sent`, because no preset says what its versions mean.
-    fn hold_grown(&mut self, candidate: &Candidate, sent: Digest) -> Result<PackedBatch> {
+    fn hold_grown(&mut self, candidate: &Candidate, sent: Digest) -> Result<Batch> {
         let object = &candidate.object;
         let cause = format!(
             "{} grew after it was read, so its first rows would be sent twice, and one may have been cut. Raise \
@@ -546,11 +546,11 @@ impl Running {
         let report = question.wait_report(self.context.connector()).with_occurrence(version(object));
         self.bucket.health.end_wait(&object.key);
         self.bucket.health.report(&object.key, report);
-        self.held(candidate, Some(sent), PackedBatch::default())
+        self.held(candidate, Some(sent), Batch::default())
     }
 
     /// Like [`Self::finished`], for an object that waits for the user. `sent` are the bytes of its earlier version.
-    fn held(&mut self, candidate: &Candidate, sent: Option<Digest>, mut batch: PackedBatch) -> Result<PackedBatch> {
+    fn held(&mut self, candidate: &Candidate, sent: Option<Digest>, mut batch: Batch) -> Result<Batch> {
         let object = &candidate.object;
         if self.versions.as_ref().is_some_and(|versions| !versions.is_reviewed()) {
             self.rejected.insert(object.key.clone());
@@ -573,8 +573,8 @@ impl Running {
         candidate: &Candidate,
         content: Option<u64>,
         digest: Option<Digest>,
-        mut batch: PackedBatch,
-    ) -> Result<PackedBatch> {
+        mut batch: Batch,
+    ) -> Result<Batch> {
         let (partition, lane) = self.discovery.lane(&self.settings, &candidate.selected.lane, &*self.context)?;
         match digest {
             Some(digest) => lane.finish_with(&candidate.sort_key(), &candidate.object, content, digest),

@@ -202,6 +202,43 @@ fn an_import_sends_a_corrected_object_once_with_its_types() {
 
 #[levada_server_test::needs_server]
 #[test]
+fn small_objects_keep_their_order_and_checkpoints_around_an_invalid_one() {
+    let bucket = Bucket::new();
+    for id in 0..20 {
+        let body = if id == 9 { "id\n9\n1,2,3\n".to_owned() } else { format!("id\n{id}\n") };
+        assert_eq!(bucket.request("PUT", &format!("/{id:02}.csv"), body.as_bytes()).0, 200);
+    }
+
+    let mut given = config(&bucket, &[("preset", "table"), ("topic", "t")]);
+    given.shift_remove("format.class");
+    let effective: Config = source().preset_defaults(&given).into_iter().chain(given).collect();
+    let offsets = Offsets::default();
+    let mut run = SourceRun::start(&mut *source(), effective.clone(), &offsets).unwrap();
+
+    let mut ids = Vec::new();
+    while ids.len() < 19 {
+        let batch = run.task.poll(Duration::from_secs(60)).unwrap();
+        let ends: Vec<_> = batch.checkpoints.iter().map(|checkpoint| checkpoint.after).collect();
+        assert!(!ends.is_empty(), "records are missing");
+        assert!(batch.records.len() <= 7);
+        assert!(ends.is_sorted());
+        assert!((1..=batch.records.len()).all(|after| ends.contains(&after)));
+
+        for record in batch.records {
+            let Value::Struct(row) = record.value else { panic!("{record:?}") };
+            ids.push(row.values[0].clone());
+        }
+        run.pending.extend(batch.checkpoints);
+    }
+    assert_eq!(ids, (0..20).filter(|id| *id != 9).map(Value::Int64).collect::<Vec<_>>());
+    assert_eq!(kinds(&run), ["file_rejected"]);
+
+    run.commit().unwrap();
+    SourceRun::start(&mut *source(), effective, &offsets).unwrap().expect_nothing();
+}
+
+#[levada_server_test::needs_server]
+#[test]
 fn objects_of_keys_are_not_restored_as_values() {
     let bucket = Bucket::new();
     let put = |key: &str, body: &[u8]| assert_eq!(bucket.request("PUT", &format!("/{key}"), body).0, 200);
@@ -250,9 +287,7 @@ fn a_restore_reads_late_and_overwritten_objects() {
     let (keys, offsets) = ([("format.class", "StringFormat"), ("file.delim", "_")], Offsets::default());
     let start = || SourceRun::start(&mut *source(), config(&bucket, &keys), &offsets).unwrap();
     let mut run = start();
-    for _ in 1..=103 {
-        read(&mut run, 1);
-    }
+    assert_eq!(read(&mut run, 103).len(), 103);
     run.stop();
     put(0, "late\n");
     put(1, "old object\n");

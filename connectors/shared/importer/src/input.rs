@@ -70,6 +70,11 @@ impl RawFile {
         Ok((length, bytes.crc().sum()))
     }
 
+    /// Its bytes without decompression. They must be read before an import has the file, because all handles share one position.
+    pub fn bytes(&self) -> Result<File> {
+        open(self)
+    }
+
     /// Whether it is read through a decompressor.
     pub(crate) fn is_compressed(&self) -> bool {
         !self.codec.is_empty()

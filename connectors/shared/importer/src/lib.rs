@@ -4,9 +4,10 @@
 //! `preset=import`, that pass also finds the types of its columns (`detect`). Otherwise the configuration gives the
 //! format (`reader`) and the schema (`table`). `contents` takes a file, or each file of an `archive`, through both `passes`.
 //! Between them, the `verdict` lets a file wait if it raises a `question` that only the user can decide.
-//! A new topic starts with the types of a `sample` of all waiting files.
+//! A new topic starts with the types of a `sample` of all waiting files. The `batcher` fills a poll from several files.
 
 mod archive;
+mod batcher;
 mod contents;
 mod convert;
 mod dates;
@@ -33,6 +34,7 @@ mod verdict;
 mod versions;
 
 pub use archive::ArchivedFile;
+pub use batcher::{Batch, Batcher, FileSteps};
 pub use convert::Parsing;
 pub use dates::{DateFormats, InvalidFormat};
 pub use detect::{Detection, DetectionKeys, TopicColumns, TotalsRows, check_charset, check_dates, is_auxiliary};

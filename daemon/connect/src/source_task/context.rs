@@ -1,6 +1,11 @@
 //! The runtime's implementation of a source task's context.
 
-use super::{Backups, OffsetStore, record_limit::RecordLimit, signals};
+use super::{
+    Backups, OffsetStore,
+    lookups::{Lookup, Lookups},
+    record_limit::RecordLimit,
+    signals,
+};
 use crate::task::SharedTaskState;
 use levada_connector_api::{
     BackupStatus, Config, ConnectorError, Diagnostic, DiagnosticKind, Problem, Progress, Result, SignalCheck,
@@ -21,6 +26,7 @@ use std::{
 pub(super) struct Context {
     pub(super) shared: Arc<SharedTaskState>,
     pub(super) offsets: Arc<dyn OffsetStore>,
+    pub(super) lookups: Lookups,
     pub(super) backups: Option<Arc<Backups>>,
     /// Whether the task has taken the waker, which lets the runtime interrupt its waits.
     pub(super) wakes: AtomicBool,
@@ -76,7 +82,14 @@ impl SourceTaskContext for Context {
     }
 
     fn offsets(&self, partitions: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> {
-        self.wait_for("read", self.offsets.read(&self.shared.id.connector, partitions))
+        let connector = &self.shared.id.connector;
+        let Lookup::Read { epoch } = self.lookups.next() else {
+            return self.wait_for("read", self.offsets.read_replayed(connector, partitions));
+        };
+
+        let offsets = self.wait_for("read", self.offsets.read(connector, partitions))?;
+        self.lookups.caught_up(epoch);
+        Ok(offsets)
     }
 
     fn stored_offsets(&self) -> Result<Vec<(SourcePartition, SourceOffset)>> {
@@ -85,7 +98,10 @@ impl SourceTaskContext for Context {
 
     fn store_offset(&self, partition: &SourcePartition, offset: Option<&SourceOffset>) -> Result<()> {
         let changes = [(partition.clone(), offset.cloned())];
-        self.wait_for("migrate", self.offsets.replace(&self.shared.id.connector, &changes, &self.shared.owner))
+        let stored =
+            self.wait_for("migrate", self.offsets.replace(&self.shared.id.connector, &changes, &self.shared.owner));
+        self.lookups.expire();
+        stored
     }
 
     fn backup_status(&self) -> Result<Option<BackupStatus>> {
@@ -181,6 +197,10 @@ impl SourceTaskContext for Context {
     }
 
     fn wait(&self, timeout: Duration) -> bool {
-        self.shared.wait_nudged(timeout)
+        let must_stop = self.shared.wait_nudged(timeout);
+
+        // The task may have waited for another task's commit.
+        self.lookups.expire();
+        must_stop
     }
 }

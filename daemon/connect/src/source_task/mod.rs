@@ -11,6 +11,7 @@ mod commit;
 mod context;
 mod cuts;
 mod log_cuts;
+mod lookups;
 mod options;
 mod outcomes;
 mod producer;
@@ -52,6 +53,15 @@ pub trait OffsetStore: Send + Sync {
         connector: &'a str,
         partitions: &'a [SourcePartition],
     ) -> BoxFuture<'a, levada_bus::Result<Vec<Option<SourceOffset>>>>;
+
+    /// Like [`OffsetStore::read`], but it may miss the commits since the last read.
+    fn read_replayed<'a>(
+        &'a self,
+        connector: &'a str,
+        partitions: &'a [SourcePartition],
+    ) -> BoxFuture<'a, levada_bus::Result<Vec<Option<SourceOffset>>>> {
+        self.read(connector, partitions)
+    }
 
     /// Commits offsets, and completes when the log has acknowledged them. If `owner` is revoked, it fails before
     /// appending anything (invariant 8).

@@ -8,6 +8,7 @@ use super::{
     commit::{convert_last_position, convert_position},
     context::Context,
     cuts::Cuts,
+    lookups::Lookups,
     outcomes::Outcomes,
     producer,
     record::{RecordSender, Sent},
@@ -92,6 +93,7 @@ fn run(
     let context = Arc::new(Context {
         shared: shared.clone(),
         offsets,
+        lookups: Lookups::default(),
         backups: spec.backups.clone(),
         wakes: AtomicBool::new(false),
         wants_acks: AtomicBool::new(false),
@@ -294,7 +296,8 @@ impl Runner {
         let is_busy = records >= MIN_RECORDS_TO_POLL_AHEAD && self.last_poll >= MIN_OVERLAP;
         if self.is_movable && is_busy && self.shared.target() != TargetState::Paused {
             let has_ends = self.is_task_defined();
-            self.task.start("poll", move |task| timed_poll(task, Duration::ZERO, has_ends));
+            let context = Arc::clone(&self.context);
+            self.task.start("poll", move |task| timed_poll(task, &context, Duration::ZERO, has_ends));
         }
     }
 
@@ -351,7 +354,8 @@ impl Runner {
             _ => IDLE_POLL,
         };
         let (ahead, has_ends) = (self.task.finish(), self.is_task_defined());
-        let (polled, took) = ahead.unwrap_or_else(|| self.task.call("poll", |task| timed_poll(task, wait, has_ends)));
+        let (polled, took) =
+            ahead.unwrap_or_else(|| self.task.call("poll", |task| timed_poll(task, &self.context, wait, has_ends)));
         self.last_poll = took;
         let metrics = &self.shared.metrics;
         match polled {
@@ -489,9 +493,9 @@ impl Runner {
     }
 }
 
-fn timed_poll(task: &mut dyn SourceTask, wait: Duration, has_ends: bool) -> Polled {
+fn timed_poll(task: &mut dyn SourceTask, context: &Context, wait: Duration, has_ends: bool) -> Polled {
     let started = Instant::now();
-    let polled =
-        task.poll_packed(wait).map(|batch| (batch, if has_ends { task.take_transaction_ends() } else { Vec::new() }));
+    let polled = context.lookups.during_poll(|| task.poll_packed(wait));
+    let polled = polled.map(|batch| (batch, if has_ends { task.take_transaction_ends() } else { Vec::new() }));
     (polled, started.elapsed())
 }

@@ -1,8 +1,8 @@
 //! The offsets topic, which stores the positions of source connectors.
 //!
-//! The state in memory is a replay keyed by the raw key bytes, as in compaction. It catches up before each lookup, so
-//! other writes to the topic, such as a manual reset, apply from a task's next start. Source partitions are compared as
-//! parsed objects: if one was stored with several field orders, the newest record wins.
+//! The state in memory is a replay keyed by the raw key bytes, as in compaction. It catches up before a lookup, at
+//! least once in each poll, so other writes to the topic, such as a manual reset, apply from a task's next start. Source
+//! partitions are compared as parsed objects: if one was stored with several field orders, the newest record wins.
 
 use super::{
     offset_delta::{base_owner, is_base_owner, is_delta, resolve},
@@ -53,6 +53,8 @@ struct State {
     /// Those of the partitions that have a delta. Each lookup checks them, and an import has a partition for every file.
     deltas: HashMap<String, HashSet<String>>,
     next: u64,
+    /// Whether the topic has been read to its end since the replay began.
+    is_complete: bool,
 }
 
 /// One key of the topic that has a value.
@@ -129,10 +131,23 @@ impl OffsetStore {
     ) -> levada_bus::Result<Vec<Option<SourceOffset>>> {
         let turn = self.turn(connector);
         let _turn = turn.lock().await;
-        let state = self.read_on(connector).await?;
-        let known = state.connectors.get(connector);
-        let find = |partition| newest(known?.get(&canonical(partition))?).map(|entry| state.whole(connector, entry));
-        Ok(partitions.iter().map(find).collect())
+        Ok(self.read_on(connector).await?.get(connector, partitions))
+    }
+
+    /// Like [`Self::get`], but it may miss what was written since the last lookup.
+    pub(crate) async fn get_replayed(
+        &self,
+        connector: &str,
+        partitions: &[SourcePartition],
+    ) -> levada_bus::Result<Vec<Option<SourceOffset>>> {
+        // Another connector's lookup may have failed, and left the replay at any point.
+        let replay = self.replay.lock().await;
+        if replay.state.is_complete && !replay.state.lacks_base(connector) {
+            return Ok(replay.state.get(connector, partitions));
+        }
+
+        drop(replay);
+        self.get(connector, partitions).await
     }
 
     /// Sets (`Some`) or removes (`None`) offsets, and completes when the log has acknowledged them. A revoked owner
@@ -219,12 +234,17 @@ impl OffsetStore {
             replay.state = State::default();
             replay.reader = self.topic.reader().await?;
         }
-        let Replay { reader: Some(reader), state } = replay else { return Ok(()) };
+        let Replay { reader: Some(reader), state } = replay else {
+            // The topic does not exist yet.
+            replay.state.is_complete = true;
+            return Ok(());
+        };
         // Apply each record at once: if the read ends early, the reader does not return it again.
         let read = reader.read_to_end(&mut |record| state.apply(&record)).await;
+        state.is_complete |= read.is_ok();
         if read.as_ref().is_err_and(|error| !error.is_retriable()) {
             // The topic may have been recreated.
-            replay.reader = None;
+            *replay = Replay::default();
         }
         read
     }
@@ -240,6 +260,12 @@ fn newest(forms: &[Entry]) -> Option<&Entry> {
 }
 
 impl State {
+    fn get(&self, connector: &str, partitions: &[SourcePartition]) -> Vec<Option<SourceOffset>> {
+        let known = self.connectors.get(connector);
+        let find = |partition| newest(known?.get(&canonical(partition))?).map(|entry| self.whole(connector, entry));
+        partitions.iter().map(find).collect()
+    }
+
     fn base(&self, connector: &str, partition: &SourcePartition) -> Option<&Entry> {
         newest(self.connectors.get(&base_owner(connector))?.get(&canonical(partition))?)
     }
@@ -401,6 +427,24 @@ mod tests {
         by_hand(r#"["c",{"a":1,"b":2}]"#, Some(r#"{"p":7}"#)).await;
         by_hand(r#"["c",{"a":1,"b":2}]"#, None).await;
         assert_eq!(store.get("c", &[partition]).await.unwrap(), [None]);
+    }
+
+    #[tokio::test]
+    async fn a_replayed_lookup_reads_the_topic_only_until_the_replay_is_complete() {
+        let bus = MemoryBus::new();
+        let partitions = [object("file", 1)];
+        store(&bus).put("c", &[(object("file", 1), Some(object("p", 5)))], None).await.unwrap();
+
+        let store = store(&bus);
+        bus.cut_reads(true);
+        assert!(store.get("c", &partitions).await.is_err());
+        assert!(store.get_replayed("c", &partitions).await.is_err());
+
+        bus.cut_reads(false);
+        assert_eq!(store.get_replayed("c", &partitions).await.unwrap(), [Some(object("p", 5))]);
+
+        bus.cut_reads(true);
+        assert_eq!(store.get_replayed("c", &partitions).await.unwrap(), [Some(object("p", 5))]);
     }
 
     #[tokio::test]

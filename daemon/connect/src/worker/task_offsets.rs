@@ -62,6 +62,14 @@ impl source_task::OffsetStore for TaskOffsets {
         Box::pin(self.store.get(connector, partitions))
     }
 
+    fn read_replayed<'a>(
+        &'a self,
+        connector: &'a str,
+        partitions: &'a [SourcePartition],
+    ) -> BoxFuture<'a, levada_bus::Result<Vec<Option<SourceOffset>>>> {
+        Box::pin(self.store.get_replayed(connector, partitions))
+    }
+
     fn list<'a>(
         &'a self,
         connector: &'a str,

@@ -4,6 +4,7 @@
 
 use super::{
     column::{Column, MAX_COLUMNS, MAX_HEADER_BYTES, kind_name, kind_named},
+    format::may_be_table,
     keys::Detection,
 };
 use levada_connector_api::{Checkpoint, Result, SourceOffset, SourcePartition, SourceTaskContext};
@@ -94,6 +95,11 @@ impl TopicColumns {
     /// Whether the topic has had neither a table nor a [sample](crate::Sample).
     pub fn needs_sample(&self) -> bool {
         !self.is_sampled && self.state.columns.is_empty()
+    }
+
+    /// Whether a sample must precede the file with this name. A topic that gets only JSON, Parquet or Avro never has one.
+    pub fn needs_sample_for(&self, name: &str) -> bool {
+        self.needs_sample() && may_be_table(name)
     }
 
     /// The checkpoint for the start of a batch, if the columns have changed since the last one.
