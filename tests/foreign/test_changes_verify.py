@@ -13,6 +13,7 @@ import pyarrow.parquet
 import pytest
 
 import iceberg_servers
+import postgres
 from change_files import current_rows, eventually
 from test_changes import FILES, SINK, create, database, pg, source  # noqa: F401
 from test_changes_edges import cli
@@ -149,6 +150,43 @@ def test_arrays_are_compared_and_an_uncaptured_table_gets_its_sources_remedy(dae
     assert tables["bag"]["repair"]["sent"] == 0
     pg.sql(re.search("ALTER TABLE .*?;", cause)[0])
     eventually(lambda: cli(daemon, "verify", "lake").returncode, EQUAL, worker)
+
+
+def test_the_last_rows_of_a_large_table_are_judged_like_its_first(daemons, database):  # noqa: F811
+    """Only the first batches of a scan have events, and show what the pipeline does with their values."""
+    is_postgres = isinstance(database, postgres.Server)
+    numbers, moment = ("generate_series(1, 4000) seq", "timestamp") if is_postgres else ("copy.seq_1_to_4000", "datetime")
+    database.sql(f"""CREATE TABLE copy.t (note text, id int PRIMARY KEY, seen {moment}(6));
+                     INSERT INTO copy.t SELECT 'old', seq, '2024-01-31 10:00:00.5' FROM {numbers}""")
+    daemon = daemons()
+    worker = create(daemon, shop=source(database, **{"time.precision.mode": "connect"}), lake=LAKE)
+    eventually(lambda: bool(worker.get("/connectors/shop/topics").body["shop"]["topics"]), True, worker)
+    table = verify(daemon, EQUAL, "--table", "t")["t"]
+    assert (table["source_rows"], table["target_rows"]) == (4000, 4000)
+
+    folder = daemon.directory / "lake/shop.copy.t"
+    first = set(folder.iterdir())
+    database.sql("UPDATE copy.t SET note = 'new' WHERE id = 3998; INSERT INTO copy.t (id) VALUES (4001)")
+    verify(daemon, EQUAL)
+    for path in set(folder.iterdir()) - first:
+        path.unlink()
+
+    # The source drops the microseconds.
+    database.sql("UPDATE copy.t SET seen = '2024-01-31 10:00:00.500001' WHERE id = 3999")
+    rows = verify(daemon, DIFFERENT)["t"]["rows"]
+    assert {row["kind"]: row["key"]["id"] for row in rows} == {"different": "3998", "altered": "3999", "missing": "4001"}
+
+
+def test_one_table_is_verified_with_the_topic_that_another_one_has_left_it(daemons, pg):  # noqa: F811
+    pg.sql("""CREATE TABLE "x y" (id int PRIMARY KEY); CREATE TABLE x_y (id int PRIMARY KEY);
+              INSERT INTO "x y" VALUES (1); INSERT INTO x_y VALUES (2), (3)""")
+    daemon = daemons()
+    start(daemon, pg, lake=LAKE)
+    whole = verify(daemon, EQUAL)
+
+    assert len(whole) == 2
+    for name, table in whole.items():
+        assert counts(verify(daemon, EQUAL, "--table", table["source_tables"][0])) == {name: table["source_rows"]}
 
 
 def warehouse(server, name):

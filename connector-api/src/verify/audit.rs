@@ -2,6 +2,7 @@
 
 use crate::{ConnectorError, Result};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// How the next scans of a check should read. They are hints, because the caller filters the rows itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,9 +15,17 @@ pub struct ScanOptions {
     pub range: Option<KeyRange>,
     /// The most that one scan may read from a store.
     pub max_usage: Option<Usage>,
+    /// The qualified names of the only source tables that the caller needs. The offsets that it passes then lack the others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tables: Option<BTreeSet<String>>,
 }
 
 impl ScanOptions {
+    /// Whether the caller needs the source table with this qualified name.
+    pub fn needs_table(&self, name: &impl ToString) -> bool {
+        self.tables.as_ref().is_none_or(|tables| tables.contains(&name.to_string()))
+    }
+
     /// Adds the `planned` usage of a scan to `total`, or fails if that scan must not begin.
     pub fn admit(&self, planned: Usage, total: &mut Usage) -> Result<()> {
         if self.max_usage.is_some_and(|limit| planned.bytes > limit.bytes || planned.requests > limit.requests) {

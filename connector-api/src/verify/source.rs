@@ -56,7 +56,8 @@ pub struct LostPosition {
 /// Reads the database of a CDC source whose events have Debezium's envelope. A key is the text of each column of
 /// [`SourceTable::key`].
 pub trait SourceCheck: Send {
-    /// The captured tables as they are now. The other calls use the descriptions of the latest call.
+    /// The captured tables as they are now. The other calls use the descriptions of the latest call. It may omit those that
+    /// [`ScanOptions::tables`] lacks.
     fn tables(&mut self) -> Result<Vec<SourceTable>>;
 
     /// The current position of the database's log. Every change that is visible now lies before it.
@@ -95,6 +96,18 @@ pub trait SourceCheck: Send {
         page_rows: usize,
         each: &mut dyn FnMut(SourceRecord, Row) -> Result<()>,
     ) -> Result<()>;
+
+    /// Like [`Self::scan`], but passes an event only for the rows for which `needs_event` holds. A check can override it to
+    /// save building the others. The proxy of a library or process always calls [`Self::scan`].
+    fn scan_rows(
+        &mut self,
+        table: &str,
+        page_rows: usize,
+        needs_event: &dyn Fn(&Row) -> bool,
+        each: &mut dyn FnMut(Option<SourceRecord>, Row) -> Result<()>,
+    ) -> Result<()> {
+        self.scan(table, page_rows, &mut |event, row| each(needs_event(&row).then_some(event), row))
+    }
 
     /// The snapshot event of any one row of each table, or `None` for an empty table. The caller scans the tables that the
     /// result omits, so this only saves round trips.

@@ -24,7 +24,7 @@ pub struct Audit {
 
 impl Audit {
     pub(crate) fn options(&self, range: Option<KeyRange>) -> ScanOptions {
-        ScanOptions { is_background: true, range, max_usage: Some(self.max_usage) }
+        ScanOptions { is_background: true, range, max_usage: Some(self.max_usage), tables: None }
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::{
     entry::{Entry, Origin},
-    host::SpillFile,
+    host::{Host, SpillFile},
     spill::Spill,
 };
 use levada_connector_api::{ConnectorError, Result};
@@ -74,9 +74,9 @@ impl ChangeLog {
     }
 
     /// Passes each row with the number of its occurrences. That is negative if the log removes a row that it never added.
-    pub(crate) fn rows(mut self, spare: SpillFile, each: &mut dyn FnMut(Entry<'_>, i64) -> Result<()>) -> Result<()> {
+    pub(crate) fn rows(mut self, host: &dyn Host, each: &mut dyn FnMut(Entry<'_>, i64) -> Result<()>) -> Result<()> {
         if !self.has_key {
-            self.spill = self.distinct_by_row(spare)?;
+            self.spill = self.distinct_by_row(host.spill_file()?)?;
         }
 
         let mut group = Group::default();

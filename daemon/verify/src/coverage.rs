@@ -114,9 +114,7 @@ pub(crate) struct Coverage {
 
 impl Coverage {
     pub(crate) fn begin(host: &dyn Host, topics: &BTreeSet<Arc<str>>) -> Result<Self> {
-        let mut partitions = host.positions()?;
-        partitions.retain(|position| topics.contains(&position.partition.topic));
-        Ok(Self { partitions, positions: Positions::default() })
+        Ok(Self { partitions: host.positions_in(topics)?, positions: Positions::default() })
     }
 
     pub(crate) fn add(&mut self, position: i64) {

@@ -1,12 +1,13 @@
 //! The two ends of a pipeline, and the source tables that feed the target.
 
 use crate::{
+    control::Control,
     host::{Host, Source},
     pipeline::{Stages, Wire},
 };
 use levada_connector_api::{
     ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord,
-    verify::{Effect, Layout, SourceTable, TargetCheck},
+    verify::{Effect, KeyRange, Layout, ScanOptions, SourceTable, TargetCheck},
 };
 use levada_table_sync::format::{Reload, is_announcement};
 use parking_lot::Mutex;
@@ -17,6 +18,12 @@ use std::{
 
 /// A source connector. A scan uses it on a second thread.
 pub(crate) type SharedSource = Arc<Mutex<Source>>;
+
+/// How the sources of a run read. An audit may limit a scan to a `range`.
+pub(crate) fn source_options(host: &dyn Host, control: &Control, range: Option<KeyRange>) -> ScanOptions {
+    let limits = control.request.audit.map(|audit| audit.options(range)).unwrap_or_default();
+    ScanOptions { tables: host.only_tables().cloned(), ..limits }
+}
 
 /// A source table, and what its rows become.
 pub(crate) struct Feed {

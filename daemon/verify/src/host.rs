@@ -7,7 +7,7 @@ use levada_connector_api::{
     verify::{SourceCheck, TargetCheck},
 };
 use levada_env::DiskFile;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// A source connector, prepared for a run.
 pub struct Source {
@@ -78,10 +78,16 @@ pub trait Host {
     /// The position of the sink's group in each partition of its topics.
     fn positions(&self) -> Result<Vec<GroupPosition>>;
 
+    /// The same in only these topics.
+    fn positions_in(&self, topics: &BTreeSet<Arc<str>>) -> Result<Vec<GroupPosition>>;
+
+    /// The only source tables that can feed the chosen ones, if that is known without probing the others.
+    fn only_tables(&self) -> Option<&BTreeSet<String>>;
+
     /// The records from `offset` on, as the sink would receive them.
     fn fetch(&self, partition: &TopicPartition, offset: i64) -> Result<PartitionRecords>;
 
-    /// The committed offsets of a source.
+    /// The committed offsets of a source, without those of the tables that [`Self::only_tables`] lacks.
     fn source_offsets(&self, source: &str) -> Result<Vec<(SourcePartition, SourceOffset)>>;
 
     /// Sends a signal to a source's tasks. It may be lost.

@@ -13,33 +13,42 @@ struct Member {
 
 /// Appends the sign, the significant digits and the exponent of a decimal number.
 pub(crate) fn number(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
-    let (mantissa, mut exponent) = match text.iter().position(|byte| matches!(byte, b'e' | b'E')) {
-        Some(at) => (&text[..at], i64::from(std::str::from_utf8(&text[at + 1..]).ok()?.parse::<i32>().ok()?)),
-        None => (text, 0),
+    let (sign, text) = text.strip_prefix(b"-").map_or((b'+', text), |digits| (b'-', digits));
+    let (whole, rest) = split_digits(text);
+    let (fraction, rest) = rest.strip_prefix(b".").map_or((&[][..], rest), split_digits);
+    let exponent = match rest {
+        _ if whole.is_empty() && fraction.is_empty() => return None,
+        [] => 0,
+        [b'e' | b'E', exponent @ ..] => i64::from(std::str::from_utf8(exponent).ok()?.parse::<i32>().ok()?),
+        _ => return None,
     };
-    let (sign, digits) = mantissa.strip_prefix(b"-").map_or((b'+', mantissa), |digits| (b'-', digits));
-    let (start, mut in_fraction) = (out.len(), false);
-    digits.iter().find(|byte| byte.is_ascii_digit())?;
-    for byte in digits {
-        match byte {
-            b'.' if !in_fraction => in_fraction = true,
-            b'0'..=b'9' => {
-                exponent -= i64::from(in_fraction);
-                if *byte != b'0' || out.len() > start {
-                    out.push(*byte);
-                }
-            }
-            _ => return None,
-        }
-    }
-    while out.len() > start && out.last() == Some(&b'0') {
-        out.pop();
-        exponent += 1;
-    }
-    let is_zero = out.len() == start;
+
+    // Zeros at the end move into the exponent, and those at the start have no meaning.
+    let fraction = without_last_zeros(fraction);
+    let kept = if fraction.is_empty() { without_last_zeros(whole) } else { whole };
+    let exponent = exponent + (whole.len() - kept.len()) as i64 - fraction.len() as i64;
+    let whole = without_first_zeros(kept);
+    let fraction = if whole.is_empty() { without_first_zeros(fraction) } else { fraction };
+
+    let is_zero = whole.is_empty() && fraction.is_empty();
+    out.extend_from_slice(whole);
+    out.extend_from_slice(fraction);
     out.push(if is_zero { b'+' } else { sign });
-    out.extend(if is_zero { 0 } else { exponent }.to_le_bytes());
+    out.extend_from_slice(&if is_zero { 0 } else { exponent }.to_le_bytes());
     Some(())
+}
+
+/// The digits at the start of `text`, and the rest.
+fn split_digits(text: &[u8]) -> (&[u8], &[u8]) {
+    text.split_at(text.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len()))
+}
+
+fn without_first_zeros(digits: &[u8]) -> &[u8] {
+    &digits[digits.iter().position(|digit| *digit != b'0').unwrap_or(digits.len())..]
+}
+
+fn without_last_zeros(digits: &[u8]) -> &[u8] {
+    &digits[..digits.iter().rposition(|digit| *digit != b'0').map_or(0, |last| last + 1)]
 }
 
 /// Appends a document without white space and escapes, with sorted members. The last of two equal names counts.
@@ -111,7 +120,7 @@ fn sort(members: &[Member], out: &mut Vec<u8>) {
 }
 
 /// Takes a string without escapes from the start of `text`.
-fn take_plain<'a>(text: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(crate) fn take_plain<'a>(text: &mut &'a [u8]) -> Option<&'a [u8]> {
     let inner = text.strip_prefix(b"\"")?;
     let (string, rest) = inner.split_at(inner.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?);
     *text = rest.strip_prefix(b"\"")?;
@@ -119,18 +128,19 @@ fn take_plain<'a>(text: &mut &'a [u8]) -> Option<&'a [u8]> {
 }
 
 /// Takes a string from the start of `text`.
-pub(crate) fn take_string(text: &mut &[u8]) -> Option<String> {
+pub(crate) fn take_string<'a>(text: &mut &'a [u8]) -> Option<Cow<'a, [u8]>> {
+    if let Some(plain) = take_plain(text) {
+        return Some(Cow::Borrowed(plain));
+    }
+
     let mut strings = serde_json::Deserializer::from_slice(text).into_iter::<String>();
     let string = strings.next()?.ok()?;
     *text = text.get(strings.byte_offset()..)?;
-    Some(string)
+    Some(Cow::Owned(string.into_bytes()))
 }
 
 fn string(text: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
-    let string = match take_plain(text) {
-        Some(plain) => Cow::Borrowed(plain),
-        None => Cow::Owned(take_string(text)?.into_bytes()),
-    };
+    let string = take_string(text)?;
 
     out.push(b'"');
     out.extend(string.len().to_le_bytes());

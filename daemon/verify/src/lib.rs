@@ -34,6 +34,7 @@ mod round;
 mod run;
 mod spill;
 mod tables;
+mod verbatim;
 mod written;
 
 pub use audit::{Audit, Audited};
@@ -46,3 +47,4 @@ pub use report::{
     Values, Verdict,
 };
 pub use run::run;
+pub use tables::is_called;

@@ -195,7 +195,9 @@ impl Log<'_> {
                 each(fetched)?;
             }
         }
-        for GroupPosition { partition, start, high_watermark, .. } in self.host.positions()? {
+
+        let topics = from.keys().chain(to.keys()).map(|partition| Arc::clone(&partition.topic)).collect();
+        for GroupPosition { partition, start, high_watermark, .. } in self.host.positions_in(&topics)? {
             let (first, end) = (from.get(&partition).copied().unwrap_or(0), to.get(&partition).copied().unwrap_or(0));
             if (start > first && end > first) || high_watermark < first {
                 let topic = &partition.topic;

@@ -197,8 +197,9 @@ impl Comparer {
         let mut verdict = Some(false);
         for pair in source.iter().zip(&target) {
             let is_same = match pair {
+                (one, other) if one == other => true,
                 (Some(one), Some(other)) => self.is_altered(element, one, element, other) == Some(false),
-                (one, other) => one == other,
+                _ => false,
             };
             if is_same {
                 continue;
@@ -222,6 +223,11 @@ pub(crate) fn is_zero_date(kind: &Kind, text: &[u8]) -> bool {
     matches!(kind, Kind::Timestamp)
         && text.starts_with(b"0000-00-00")
         && !text.iter().any(|byte| matches!(byte, b'1'..=b'9'))
+}
+
+/// Whether a date has a zero for its month or its day, as MySQL allows.
+pub(crate) fn is_incomplete_date(text: &[u8]) -> bool {
+    matches!(text.get(4..10), Some([b'-', b'0', b'0', ..] | [.., b'-', b'0', b'0']))
 }
 
 pub(crate) fn is_epoch(text: &[u8]) -> bool {
@@ -259,6 +265,11 @@ mod tests {
             (Kind::Number, "1.50", "15e-1", "1.51"),
             (Kind::Number, "100", "100.0", "10"),
             (Kind::Number, "-0.0", "0", "0.01"),
+            (Kind::Number, "0.00120", "12E-4", "0.012"),
+            (Kind::Number, "010.01", "1001e-2", "10.1"),
+            (Kind::Number, "-.5", "-0.50", ".5"),
+            (Kind::Number, "1200.", "0.12e+4", "1200.0.0"),
+            (Kind::Number, "0e7", "00.00", "."),
             (Kind::Number, "12345678901234567890.1", "12345678901234567890.10", "12345678901234567890.2"),
             (Kind::Float32, "1.1", "1.100000023841858", "1.1000001"),
             (Kind::Float64, "NaN", "-NaN", "Infinity"),

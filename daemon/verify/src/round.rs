@@ -9,6 +9,7 @@
 //!
 //! Without transforms other than `ChangeRows`, the first round skips the converters, which take about half of the time. A target row that matches then
 //! equals its source row. If a converter changes a row, the row differs in this round, and the next one decides with converters.
+//! For the same reason, it builds no events for most rows of a large table in a change log or a mirror (see `verbatim`).
 
 use crate::{
     audit::{Cutter, Slice},
@@ -17,7 +18,7 @@ use crate::{
     coverage::{Coverage, Doubt},
     entry::{Detail, Entry, Origin},
     failure::unverifiable_unless_transient,
-    feed::{Feed, SharedSource, Sink},
+    feed::{Feed, SharedSource, Sink, source_options},
     host::Source,
     judge::{History, Judgement},
     log::{Log, Offsets},
@@ -27,14 +28,15 @@ use crate::{
     renames::Renames,
     report::{Completeness, Difference, RowReport, Values, Verdict},
     spill::Spill,
-    tables::{Binding, Table, Tables, shown},
+    tables::{Binding, Table, Tables, is_called, shown},
+    verbatim::Verbatim,
 };
 use levada_connector_api::{
     ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord, Value,
     verify::{Cell, Effect, Kind, Layout, LoggedChange, Row, Symptom, Usage},
 };
 use levada_table_sync::{TableRecord, format::Reload};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 
 /// The limits of a batch between the two threads of a scan.
 const BATCH_ROWS: usize = 512;
@@ -44,9 +46,12 @@ const FILTER_WORDS: usize = 1 << 17;
 /// The value that a report shows for a column to which a mask may apply.
 const HIDDEN: &str = "(hidden)";
 
-/// Rows of a scan. Each of the other lists is empty, or has one element for each row.
+/// Rows of a scan.
 #[derive(Default)]
 struct Batch {
+    /// The rows that need no events.
+    verbatim: Vec<Row>,
+    /// The other rows. Each of the following lists is empty, or has one element for each of them.
     rows: Vec<Row>,
     /// The serialized events.
     wires: Vec<Result<Option<Wire>>>,
@@ -54,7 +59,12 @@ struct Batch {
     direct: Vec<SinkRecord>,
     /// If there are transforms: the value of each event, and the event after the source's transforms.
     events: Vec<(Value, Option<SourceRecord>)>,
+    /// Whether it has reached a limit, so that more rows may follow.
+    is_full: bool,
 }
+
+/// What the first batch of a scan has shown: which of the later rows need no events, if any. Both threads use it.
+type Shortcut = OnceLock<Option<Verbatim>>;
 
 /// What all rounds of a comparison share.
 pub(crate) struct Comparison<'a> {
@@ -74,7 +84,7 @@ pub(crate) struct Comparison<'a> {
 impl Comparison<'_> {
     /// Whether a table or one of its source tables has this name, with or without its schema.
     pub(crate) fn is_called(&self, table: &Table, wanted: &str) -> bool {
-        let matches = |name: &str| name == wanted || name.split_once('.').is_some_and(|(_, short)| short == wanted);
+        let matches = |name: &str| is_called(name, wanted);
         matches(&table.layout.table) || table.feeds.iter().any(|feed| matches(&self.feeds[*feed].table.name))
     }
 
@@ -159,7 +169,7 @@ impl Comparison<'_> {
         let Feed { source, table, .. } = &self.feeds[feed];
 
         let range = slice.range(&table.columns[slice.source_column].name);
-        source.lock().check.set_options(&audit.options(Some(range)))?;
+        source.lock().check.set_options(&source_options(self.sink.host, self.control, Some(range)))?;
         Ok((!self.control.audited().has_range).then(|| Cutter::new(slice.source_column, audit.range_rows)))
     }
 
@@ -231,9 +241,10 @@ impl Round {
             (table.report.source_rows, table.keyless_changes) = (0, 0);
         }
         let scans_all = self.filter.is_none() && run.has_unreached_tables();
+        let mut fed = run.tables.open_by_feed();
         for feed in 0..run.feeds.len() {
-            let is_open = |table: &Table| table.is_open && table.feeds.contains(&feed);
-            if scans_all || run.tables.all.iter().any(is_open) {
+            let is_open = |table: usize| run.tables.all[table].is_open;
+            if scans_all || fed.remove(&feed).is_some_and(|tables| tables.into_iter().any(is_open)) {
                 let rows = run.feeds[feed].table.estimated_rows;
                 control.update(|report| report.rows_total += if self.filter.is_some() { 2 * rows } else { 0 });
                 control.set_phase(format!("reading source table {}", run.feeds[feed].table.name));
@@ -312,6 +323,12 @@ impl Round {
         let (sender, batches) = mpsc::sync_channel::<Batch>(if takes_turns { 0 } else { 2 });
         let (is_direct, sink_transforms) =
             (self.filter.is_none() && run.feeds[feed].is_direct, run.sink.stages.has_transforms());
+
+        // Any other sink may choose a row's table by its values.
+        let has_one_table = run.sink.target.is_change_log() || run.sink.host.is_mirror();
+        let shortcut = Arc::new(if is_direct && has_one_table { Shortcut::new() } else { Shortcut::from(None) });
+        let learned = Arc::clone(&shortcut);
+
         let scan = move || {
             let (Source { check, stages, .. }, mut pacer) =
                 (&mut *source.lock(), control.source_pacer().of_table(has_key));
@@ -321,23 +338,30 @@ impl Round {
                 let mut batches = std::iter::once(batch).chain(takes_turns.then(Batch::default));
                 batches.try_for_each(|batch| sender.send(batch).map_err(|_| ConnectorError::cancelled()))
             };
-            let scanned = check.scan(&name, control.page_rows(), &mut |record, row| {
+            let needs_event = |row: &Row| learned.get().and_then(Option::as_ref).is_none_or(|it| it.needs_event(row));
+            let scanned = check.scan_rows(&name, control.page_rows(), &needs_event, &mut |record, row| {
                 if cutter.as_mut().is_some_and(|cutter| cutter.ends_before(&row)) {
                     return Err(ConnectorError::cancelled());
                 }
 
                 bytes += row.size_bytes();
-                batch.rows.push(row);
-                if is_direct {
-                    batch.direct.push(unconverted(record));
-                } else if sink_transforms || stages.has_transforms() {
-                    let (sent, event) = (record.value.clone(), stages.transform(record));
-                    batch.events.push((sent, event.as_ref().ok().and_then(Clone::clone)));
-                    batch.wires.push(event.and_then(|event| event.map(|event| stages.serialize(event)).transpose()));
-                } else {
-                    batch.wires.push(stages.send(record));
+                let rows = if record.is_some() { &mut batch.rows } else { &mut batch.verbatim };
+                rows.push(row);
+                match record {
+                    None => {}
+                    Some(record) if is_direct => batch.direct.push(unconverted(record)),
+                    Some(record) if sink_transforms || stages.has_transforms() => {
+                        let (sent, event) = (record.value.clone(), stages.transform(record));
+                        batch.events.push((sent, event.as_ref().ok().and_then(Clone::clone)));
+                        batch
+                            .wires
+                            .push(event.and_then(|event| event.map(|event| stages.serialize(event)).transpose()));
+                    }
+                    Some(record) => batch.wires.push(stages.send(record)),
                 }
-                if batch.rows.len() >= BATCH_ROWS || bytes >= BATCH_BYTES {
+
+                batch.is_full = batch.rows.len() + batch.verbatim.len() >= BATCH_ROWS || bytes >= BATCH_BYTES;
+                if batch.is_full {
                     bytes = 0;
                     send(std::mem::take(&mut batch))?;
                 }
@@ -352,10 +376,12 @@ impl Round {
         };
         let thread = levada_env::thread::spawn("verify-scan", scan)
             .map_err(|error| ConnectorError::retriable("no thread can be started").caused_by(error))?;
-        let mapped = batches
-            .into_iter()
-            .filter(|batch| !batch.rows.is_empty())
-            .try_for_each(|batch| self.map_rows(run, feed, batch));
+        let mapped = batches.into_iter().try_for_each(|batch| {
+            if let Some(Some(verbatim)) = shortcut.get() {
+                self.add_verbatim_rows(run, verbatim, &batch.verbatim)?;
+            }
+            if batch.rows.is_empty() { Ok(()) } else { self.map_rows(run, feed, batch, &shortcut) }
+        });
         let scanned = thread.join().unwrap_or_else(|_| Err(ConnectorError::fatal("the scan panicked")));
         let end = mapped.and(scanned)?;
 
@@ -369,10 +395,30 @@ impl Round {
         Ok(())
     }
 
-    fn map_rows(&mut self, run: &mut Comparison<'_>, feed: usize, batch: Batch) -> Result<()> {
-        let (Batch { rows, wires, direct, events }, has_values) = (batch, self.has_values);
+    fn add_verbatim_rows(&mut self, run: &mut Comparison<'_>, verbatim: &Verbatim, rows: &[Row]) -> Result<()> {
+        let binding = run.tables.bind(&verbatim.layout);
+        let table = &mut run.tables.all[binding.table];
+        if !table.is_open {
+            return Ok(());
+        }
+
+        table.report.source_rows += rows.len() as u64;
+        rows.iter().try_for_each(|row| {
+            let cell = |column| verbatim.cell(row, column);
+            self.spill.push(&run.tables.entry_of_cells(&binding, cell, false, Origin::Source))
+        })
+    }
+
+    fn map_rows(&mut self, run: &mut Comparison<'_>, feed: usize, batch: Batch, shortcut: &Shortcut) -> Result<()> {
+        let (Batch { rows, wires, direct, events, is_full, .. }, has_values) = (batch, self.has_values);
         let effects =
             if direct.is_empty() { run.sink.effects(wires.into_iter())? } else { run.sink.direct_effects(direct)? };
+        if is_full {
+            let source = &run.feeds[feed];
+            let origin = |layout: &Layout, column| source.origin(layout, column);
+            shortcut.get_or_init(|| Verbatim::learn(&source.table.columns, &rows, &effects, origin));
+        }
+
         let mut last: Option<(Arc<Binding>, Vec<_>)> = None;
         for (index, effect) in effects {
             let original = &rows[index];
@@ -544,7 +590,7 @@ impl Round {
             return Err(ConnectorError::config(doubt.to_string()));
         }
 
-        changes.rows(sink.host.spill_file()?, &mut |entry, count| {
+        changes.rows(sink.host, &mut |entry, count| {
             if is_automatic && count < 0 {
                 return Err(ConnectorError::config("it has no key, and a removed row matches no earlier one"));
             }

@@ -2,7 +2,7 @@
 
 use crate::{
     control::Control,
-    feed::{Feed, SharedSource, Sink},
+    feed::{Feed, SharedSource, Sink, source_options},
     host::{Host, Source},
     log::Log,
     pipeline::Stages,
@@ -16,13 +16,16 @@ use crate::{
 };
 use levada_connector_api::{
     ConnectorError, Result, SinkRecord,
-    verify::{Effect, Symptom},
+    verify::{Effect, ScanOptions, Symptom},
 };
 
 use levada_env::{Rng, SystemRng, time::Duration};
 use levada_table_sync::TableRecord;
 use parking_lot::Mutex;
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
 /// The rounds after which a key that is still undecided makes its table inconclusive.
 const MAX_ROUNDS: usize = 4;
@@ -91,8 +94,9 @@ fn compare<'a>(
     chosen: &[String],
 ) -> Result<Comparison<'a>> {
     let audit = control.request.audit;
-    if let Some(audit) = audit {
-        sources.iter().try_for_each(|source| source.lock().check.set_options(&audit.options(None)))?;
+    let options = source_options(host, control, None);
+    if options != ScanOptions::default() {
+        sources.iter().try_for_each(|source| source.lock().check.set_options(&options))?;
     }
 
     // A sink creates its tables when it has caught up, so they are described after the barrier.
@@ -145,22 +149,31 @@ fn compare<'a>(
         run.tables.all[table].exclude();
     }
     for source in sources {
-        let current = source.lock().check.tables()?;
-        for (index, feed) in run.feeds.iter().enumerate().filter(|(_, feed)| Arc::ptr_eq(&feed.source, source)) {
-            let same = current.iter().find(|now| now.name == feed.table.name && now.version == feed.table.version);
-
-            for table in run.tables.all.iter_mut().filter(|table| table.feeds.contains(&index)) {
-                let reason = match same.map(|now| &now.doubt) {
-                    None => format!("source table {} was altered or truncated during the run", feed.table.name),
-                    Some(Some(doubt)) if !table.report.differences.is_empty() => doubt.clone(),
-                    Some(_) => continue,
-                };
-                table.give_up(Verdict::Inconclusive, &reason);
-                table.forget(|_| true);
-            }
-        }
+        give_up_changed_tables(&mut run, source)?;
     }
     Ok(run)
+}
+
+/// Discards the results of the tables whose source tables have changed since their probes, or are in doubt.
+fn give_up_changed_tables(run: &mut Comparison<'_>, source: &SharedSource) -> Result<()> {
+    let current = source.lock().check.tables()?;
+    let doubts: HashMap<_, _> = current.iter().map(|now| ((&now.name, &now.version), &now.doubt)).collect();
+
+    for table in &mut run.tables.all {
+        let own = table.feeds.iter().map(|feed| &run.feeds[*feed]).filter(|feed| Arc::ptr_eq(&feed.source, source));
+        let reason =
+            own.map(|feed| &feed.table).find_map(|probed| match doubts.get(&(&probed.name, &probed.version)) {
+                None => Some(format!("source table {} was altered or truncated during the run", probed.name)),
+                Some(Some(doubt)) if !table.report.differences.is_empty() => Some(doubt.clone()),
+                Some(_) => None,
+            });
+
+        if let Some(reason) = reason {
+            table.give_up(Verdict::Inconclusive, &reason);
+            table.forget(|_| true);
+        }
+    }
+    Ok(())
 }
 
 /// Finds the target tables of all source tables. A topic whose records no source table explains is never left out silently.

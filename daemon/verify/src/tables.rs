@@ -162,6 +162,11 @@ impl Table {
     }
 }
 
+/// Whether a table with this qualified name is meant by `wanted`, which may lack its schema.
+pub fn is_called(name: &str, wanted: &str) -> bool {
+    name == wanted || name.split_once('.').is_some_and(|(_, short)| short == wanted)
+}
+
 /// A value for a report.
 pub(crate) fn shown(row: &Row, index: usize) -> Option<String> {
     row.text(index).map(|text| text.chars().take(MAX_SHOWN).collect())
@@ -200,6 +205,8 @@ pub(crate) struct Tables {
     pub has_delete_marks: bool,
     /// Makes the digests of each run independent, so that no collision can repeat.
     seed: u64,
+    /// The index of each table, by its name.
+    indexes: HashMap<String, usize>,
     bindings: HashMap<usize, Arc<Binding>>,
     digests: Vec<u8>,
     key: Vec<u8>,
@@ -212,12 +219,22 @@ impl Tables {
     }
 
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
-        self.all.iter().position(|table| table.layout.table == name)
+        self.indexes.get(name).copied()
+    }
+
+    /// The indexes of the open tables, by that of each of their source tables.
+    pub(crate) fn open_by_feed(&self) -> HashMap<usize, Vec<usize>> {
+        let mut fed: HashMap<_, Vec<_>> = HashMap::new();
+        for (index, table) in self.all.iter().enumerate().filter(|(_, table)| table.is_open) {
+            table.feeds.iter().for_each(|feed| fed.entry(*feed).or_default().push(index));
+        }
+        fed
     }
 
     /// The table with this name, which is added if it is new.
     pub(crate) fn named(&mut self, name: &str) -> usize {
         self.find(name).unwrap_or_else(|| {
+            self.indexes.insert(name.to_owned(), self.all.len());
             self.all.push(Table {
                 layout: Layout::new(name, Vec::new(), 0),
                 ignored: Vec::new(),
@@ -274,13 +291,24 @@ impl Tables {
 
     /// The entry of a row, or of the deletion of its key. Without a key, the whole row identifies it.
     pub(crate) fn entry(&mut self, binding: &Binding, row: &Row, is_deletion: bool, origin: Origin) -> Entry<'_> {
+        self.entry_of_cells(binding, |column| row.get(column), is_deletion, origin)
+    }
+
+    /// The same for a row whose `cell` returns the value of each column of the binding's layout.
+    pub(crate) fn entry_of_cells<'a>(
+        &mut self,
+        binding: &Binding,
+        cell: impl Fn(usize) -> Cell<'a>,
+        is_deletion: bool,
+        origin: Origin,
+    ) -> Entry<'_> {
         let (table, keys) = (&self.all[binding.table], binding.layout.key_columns);
         self.digests.clear();
         self.digests.resize(if is_deletion { 0 } else { 8 * table.seeds.len() }, IGNORED as u8);
         self.key.clear();
         let count = if is_deletion { keys } else { binding.places.len() };
         for (index, (column, place)) in binding.layout.columns.iter().zip(&binding.places).enumerate().take(count) {
-            let digest = match row.get(index) {
+            let digest = match cell(index) {
                 _ if table.ignored[*place] => continue,
                 // A source reads a generated value after its event, so it can be newer than the rest of that version.
                 _ if column.is_generated && matches!(origin, Origin::Early | Origin::Late) => continue,

@@ -26,8 +26,7 @@ pub(crate) struct WrittenKeys {
 impl WrittenKeys {
     /// Reads the records that `topics` still have.
     pub(crate) fn read(topics: &BTreeSet<Arc<str>>, sink: &Sink<'_>, log: Log<'_>) -> Result<Self> {
-        let mut positions = log.host.positions()?;
-        positions.retain(|position| topics.contains(&position.partition.topic));
+        let mut positions = log.host.positions_in(topics)?;
 
         let trusted = positions.iter().filter(|position| position.start > 0 && sink.host.is_mirror());
         let trusted: BTreeSet<_> = trusted.map(|position| Arc::clone(&position.partition.topic)).collect();

@@ -5,6 +5,7 @@ use levada_connector_api::{
     Value,
     verify::{Cell, Kind, Row},
 };
+use levada_connector_file_sink::sink::write_bytes;
 use levada_iceberg::Type;
 use levada_java_compat::calendar::civil;
 use std::io::Write as _;
@@ -38,7 +39,8 @@ pub(super) fn push(kind: &Type, value: &Value, text: &mut Vec<u8>, row: &mut Row
     }
     let era = |days: i64, text: &mut Vec<u8>| text.write_all(if civil(days).0 > 0 { b"" } else { b" BC" });
     let hex = |bytes: &[u8], text: &mut Vec<u8>| {
-        text.write_all(b"\\x").and(bytes.iter().try_for_each(|byte| write!(text, "{byte:02x}")))
+        write_bytes(bytes, text);
+        Ok(())
     };
     text.clear();
     // Writing to memory cannot fail.

@@ -36,7 +36,6 @@ struct Known {
 /// The table of a mirrored topic, as it was at its first use.
 struct Mirrored {
     name: Arc<str>,
-    ident: TableIdent,
     state: State,
     last_field_id: i32,
     /// The shape that the table's mapper is set up for.
@@ -48,6 +47,8 @@ pub(crate) struct RowVerifier {
     connector: String,
     directory: Directory,
     topics: HashMap<Arc<str>, (Shapes, Option<Mirrored>)>,
+    /// The mirrored tables, by their names.
+    idents: HashMap<Arc<str>, TableIdent>,
     catalog: Arc<dyn Catalog>,
     tables: HashMap<Arc<str>, Known>,
     reads: Reads,
@@ -57,8 +58,8 @@ pub(crate) struct RowVerifier {
 impl RowVerifier {
     pub(crate) fn new(settings: Settings, connector: &str) -> Result<Self> {
         let (catalog, connector) = (settings.catalog.open(Arc::new(()))?, connector.to_owned());
-        let (directory, topics, tables, text) = Default::default();
-        Ok(Self { settings, connector, directory, topics, catalog, tables, reads: Reads::default(), text })
+        let (directory, topics, idents, tables, text) = Default::default();
+        Ok(Self { settings, connector, directory, topics, idents, catalog, tables, reads: Reads::default(), text })
     }
 
     /// Finds the table of a mirrored event, and sets its mapper up with the columns that the sink would give it.
@@ -83,7 +84,8 @@ impl RowVerifier {
                 let mapper = Mapper::new(Schema::default(), "", &[], keys);
                 self.tables.insert(Arc::clone(&name), Known { mapper, stored, layouts: HashMap::new() });
                 let last_field_id = metadata.map_or(0, |metadata| metadata.last_column_id);
-                absent.insert(Mirrored { name, ident, state: state.unwrap_or_default(), last_field_id, bound: None })
+                self.idents.insert(Arc::clone(&name), ident);
+                absent.insert(Mirrored { name, state: state.unwrap_or_default(), last_field_id, bound: None })
             }
         };
         let is_bound = mirrored.bound.as_ref().is_some_and(|bound| Arc::ptr_eq(bound, &shape));
@@ -124,8 +126,8 @@ impl RowVerifier {
     }
 
     fn load(&self, name: &str) -> Result<Option<LoadedTable>, Failure> {
-        match self.topics.values().filter_map(|(_, it)| it.as_ref()).find(|mirrored| *mirrored.name == *name) {
-            Some(mirrored) => load(&*self.catalog, &mirrored.ident),
+        match self.idents.get(name) {
+            Some(ident) => load(&*self.catalog, ident),
             None => load(&*self.catalog, &TableIdent::parse(name).map_err(Rejection::new)?),
         }
     }

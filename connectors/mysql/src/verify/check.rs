@@ -226,7 +226,8 @@ impl SourceCheck for Verifier {
         let definitions = self.runtime.block_on(Box::pin(async {
             let (mut session, mut definitions) = (open(&self.config, &self.pin).await?, Vec::new());
             let listed = server::list_tables(&mut session, scope).await?.into_iter();
-            let names: Vec<_> = listed.map(|it| it.name).filter(|name| scope.has_history(name)).collect();
+            let mut names: Vec<_> = listed.map(|it| it.name).collect();
+            names.retain(|name| scope.has_history(name) && self.pin.options.needs_table(name));
             for definition in server::describe_all(&mut session, &names).await? {
                 definitions.extend(definition?);
             }
@@ -300,6 +301,16 @@ impl SourceCheck for Verifier {
         page_rows: usize,
         each: &mut dyn FnMut(SourceRecord, Row) -> api::Result<()>,
     ) -> api::Result<()> {
+        self.scan_rows(name, page_rows, &|_| true, &mut |event, row| event.map_or(Ok(()), |event| each(event, row)))
+    }
+
+    fn scan_rows(
+        &mut self,
+        name: &str,
+        page_rows: usize,
+        needs_event: &dyn Fn(&Row) -> bool,
+        each: &mut dyn FnMut(Option<SourceRecord>, Row) -> api::Result<()>,
+    ) -> api::Result<()> {
         let mut session = self.recent_session()?;
         let (filter, table) = (self.override_of(name).map(str::to_owned), find(&self.tables, name)?);
         let range = self.pin.options.range.as_ref().and_then(|range| range.condition(&quote_name(&range.column)));
@@ -312,7 +323,11 @@ impl SourceCheck for Verifier {
                 let shown = value.and_then(|value| codec.shown(value));
                 text::push(column, shown.as_ref().map(String::as_bytes).or(value), &mut texts);
             }
-            each(snapshot_event(emitter, table, table.decode(row)?, source.clone())?, texts)
+            if !needs_event(&texts) {
+                return each(None, texts);
+            }
+
+            each(Some(snapshot_event(emitter, table, table.decode(row)?, source.clone())?), texts)
         };
         let limit = (!table.primary_key.is_empty() && filter.is_none()).then_some(page_rows);
         let filter = filter.or(range.as_deref());

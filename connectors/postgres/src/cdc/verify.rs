@@ -6,7 +6,7 @@ use super::{
     shell::wall_time,
 };
 use crate::{
-    catalog::{self, TableInfo},
+    catalog::{self, TableId, TableInfo},
     config::SourceConfig,
     datatype,
     error::{Error, Result},
@@ -52,8 +52,9 @@ pub(crate) struct Verifier {
     config: SourceConfig,
     capture: Capture,
     tables: HashMap<String, (TableInfo, Table)>,
-    /// The tables that were sampled. A verification scans them in that order.
-    sampled: Vec<String>,
+    /// For each sampled table, the one that was sampled next. A verification scans them in that order.
+    successors: HashMap<String, String>,
+    last_sampled: Option<String>,
     /// The offsets of a mirror's copies when the last barrier was reached, by table name.
     copies: RefCell<BTreeMap<String, SourceOffset>>,
     /// Set at each barrier if the targets keep dropped partitions.
@@ -91,7 +92,8 @@ impl Verifier {
             config,
             capture,
             tables: HashMap::new(),
-            sampled: Vec::new(),
+            successors: HashMap::new(),
+            last_sampled: None,
             copies: RefCell::default(),
             partitions: None,
             options: ScanOptions::default(),
@@ -306,7 +308,8 @@ fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
 impl SourceCheck for Verifier {
     fn tables(&mut self) -> api::Result<Vec<SourceTable>> {
         self.session.take();
-        self.sampled.clear();
+        self.successors.clear();
+        self.last_sampled = None;
         let (config, planner) = (&self.config, &mut self.capture.planner);
         planner.copies = Copies::load(self.copies.borrow().clone()).with_types(datatype::TYPE_RULES);
         let planned = self.runtime.block_on(Box::pin(async {
@@ -316,7 +319,7 @@ impl SourceCheck for Verifier {
             planner.publishes_generated = database.publication.shows_stored();
             catalog::observe_names(&database.sql, planner.filters(), None).await?;
             let (mut captured, signals) = (database.captured(planner.filters()).await?, config.snapshot.source_table());
-            captured.retain(|(_, id)| signals.as_ref() != Some(id));
+            captured.retain(|(_, id)| signals.as_ref() != Some(id) && self.options.needs_table(id));
             database.plan_all(&captured.iter().map(|(oid, _)| *oid).collect::<Vec<_>>(), planner).await
         }))?;
         let mut described: Vec<_> = planned.iter().map(|(info, table)| describe(&self.capture, info, table)).collect();
@@ -336,7 +339,9 @@ impl SourceCheck for Verifier {
 
             if self.config.preset.archives_partitions {
                 let publication = &self.config.streaming.publication_name;
-                let tables = catalog::identities(&database.sql, database.version, publication, false, |_| true).await?;
+                let is_needed = |id: &TableId| self.options.needs_table(id);
+                let tables =
+                    catalog::identities(&database.sql, database.version, publication, false, is_needed).await?;
                 let present = tables.into_iter().flat_map(|table| table.files.into_keys()).collect();
                 self.partitions = Some(Partitions { present, dropped: OnceCell::new() });
             }
@@ -388,18 +393,32 @@ impl SourceCheck for Verifier {
         page_rows: usize,
         each: &mut dyn FnMut(SourceRecord, Row) -> api::Result<()>,
     ) -> api::Result<()> {
+        self.scan_rows(name, page_rows, &|_| true, &mut |event, row| event.map_or(Ok(()), |event| each(event, row)))
+    }
+
+    fn scan_rows(
+        &mut self,
+        name: &str,
+        page_rows: usize,
+        needs_event: &dyn Fn(&Row) -> bool,
+        each: &mut dyn FnMut(Option<SourceRecord>, Row) -> api::Result<()>,
+    ) -> api::Result<()> {
         let (moment, (info, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
         let (Capture { planner, output, .. }, names) = (&mut self.capture, table.column_names());
         let read = PagedRead { range: self.options.range.as_ref(), ..paged_read(planner, info, table, page_rows) };
-        let next = self.sampled.iter().skip_while(|other| *other != name).nth(1).and_then(|next| self.tables.get(next));
+        let next = self.successors.get(name).and_then(|next| self.tables.get(next));
         let next = next.map(|(info, table)| paged_read(planner, info, table, page_rows));
 
         let mut plan = Cow::Borrowed(table);
         read_lines(&self.runtime, &self.config, &self.options, &mut self.session, &read, next.as_ref(), &mut |line| {
-            let decoded = decode(&mut plan, line)?;
             let mut row = Row::with_capacity(names.len(), line.len());
             split_line(line, &mut row);
-            each(output.emitter.read(&plan, decoded, &moment).unpack(), row)
+            if !needs_event(&row) {
+                return each(None, row);
+            }
+
+            let decoded = decode(&mut plan, line)?;
+            each(Some(output.emitter.read(&plan, decoded, &moment).unpack()), row)
         })
     }
 
@@ -409,7 +428,12 @@ impl SourceCheck for Verifier {
     }
 
     fn samples(&mut self, names: &[String]) -> api::Result<BTreeMap<String, Option<SourceRecord>>> {
-        self.sampled.extend_from_slice(names);
+        for name in names {
+            if let Some(previous) = self.last_sampled.replace(name.clone()) {
+                self.successors.entry(previous).or_insert_with(|| name.clone());
+            }
+        }
+
         let tables = names.iter().map(|name| find(&self.tables, name)).collect::<Result<Vec<_>>>()?;
         let planner = &self.capture.planner;
         let statements: Vec<_> =

@@ -4,7 +4,7 @@ use crate::server::{Server, until};
 use levada_connector_api::{
     Config, SourceConnector as _, SourceRecord, Struct, TaskSignal, Value,
     testkit::{Offsets, SourceRun},
-    verify::SourceCheck,
+    verify::{ScanOptions, SourceCheck},
 };
 use levada_connector_postgres::PostgresSource;
 use levada_table_sync::format::{Description, Reload, announced_schema};
@@ -343,6 +343,11 @@ fn topics_follow_tables_and_a_dropped_copy_needs_a_confirmation() {
         let description = versioned(&example.value_schema.unwrap().fields[1].schema);
         assert_eq!(description, mirror.copies[&*example.topic].description);
     }
+
+    let options = ScanOptions { tables: Some(["public.a".to_owned()].into()), ..ScanOptions::default() };
+    mirror.verifier.set_options(&options).unwrap();
+    let described: Vec<_> = mirror.verifier.tables().unwrap().into_iter().map(|table| table.name).collect();
+    assert_eq!(described, ["public.a"]);
 }
 
 #[levada_server_test::needs_server]

@@ -64,6 +64,12 @@ impl TableRecord {
         Some((partition.get("server")?.as_str()?.to_owned(), table.to_owned()))
     }
 
+    /// The name and the topic of the table that an offset is about. Unlike [`Self::parse`], this copies nothing.
+    pub fn name_and_topic<'a>(partition: &'a SourcePartition, offset: &'a SourceOffset) -> Option<(&'a str, &'a str)> {
+        let table = partition.get(TABLE_KEY)?.as_str()?;
+        Some((table, offset.get("levada_topic").and_then(|topic| topic.as_str()).unwrap_or_default()))
+    }
+
     /// The ids of the partitions that the last scan has found, given a table's offset.
     pub fn partitions(offset: &SourceOffset) -> Vec<u64> {
         let Some(table) = History::deserialize(offset).ok().and_then(|history| history.identity) else {

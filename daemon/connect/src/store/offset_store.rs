@@ -15,7 +15,7 @@ use super::{
 use bytes::Bytes;
 use levada_bus::{OwnerToken, TopicReader, TopicRecord, WriteRecord};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
-use levada_table_sync::TABLE_KEY;
+use levada_table_sync::{TABLE_KEY, TableRecord};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::{
@@ -96,11 +96,26 @@ impl OffsetStore {
 
     /// All offsets of a connector.
     pub async fn all(&self, connector: &str) -> levada_bus::Result<Vec<(SourcePartition, SourceOffset)>> {
+        self.of_tables(connector, |_, _| true).await
+    }
+
+    /// The offsets of a connector, without those of the tables that are not wanted. `is_wanted` gets a table's name and topic.
+    pub async fn of_tables(
+        &self,
+        connector: &str,
+        is_wanted: impl Fn(&str, &str) -> bool,
+    ) -> levada_bus::Result<Vec<(SourcePartition, SourceOffset)>> {
         let turn = self.turn(connector);
         let _turn = turn.lock().await;
         let state = self.read_on(connector).await?;
         let forms = state.connectors.get(connector).into_iter().flat_map(HashMap::values);
         let mut entries: Vec<&Entry> = forms.filter_map(|forms| newest(forms)).collect();
+
+        // A table's offset is never a delta.
+        entries.retain(|Entry { partition, offset, .. }| {
+            TableRecord::name_and_topic(partition, offset).is_none_or(|(table, topic)| is_wanted(table, topic))
+        });
+
         // Scripts take the first offset of a CDC source for its position.
         entries.sort_by_key(|Entry { partition, since, .. }| {
             (partition.contains_key(TABLE_KEY), partition.contains_key(REDACTION_KEY), *since)
@@ -411,6 +426,21 @@ mod tests {
             store.put("c", &[(partition, Some(offset))], None).await.unwrap();
         }
         assert_eq!(store.all("c").await.unwrap(), expected);
+    }
+
+    #[tokio::test]
+    async fn a_selection_of_tables_keeps_the_position() {
+        let store = store(&MemoryBus::new());
+        let table = |name: &str| {
+            (parsed(&format!(r#"{{"{TABLE_KEY}":"{name}"}}"#)), parsed(&format!(r#"{{"levada_topic":"p.{name}"}}"#)))
+        };
+        let position = (object("server", 1), object("p", 1));
+        for (partition, offset) in [position.clone(), table("a"), table("b"), table("c")] {
+            store.put("c", &[(partition, Some(offset))], None).await.unwrap();
+        }
+
+        let selected = store.of_tables("c", |name, topic| name == "a" || topic == "p.c").await.unwrap();
+        assert_eq!(selected, [position, table("a"), table("c")]);
     }
 
     #[tokio::test]

@@ -149,7 +149,11 @@ impl Node {
                 _ => return Err(missing_column()),
             },
             Form::Struct(fields) => {
-                let values = fields.iter().map(|field| field.read(cursors)).collect::<Result<_>>()?;
+                // Collecting results would grow the list in steps.
+                let mut values = Vec::with_capacity(fields.len());
+                for field in fields {
+                    values.push(field.read(cursors)?);
+                }
                 Value::structure(Arc::clone(&self.schema), values)
             }
             Form::List(levels, element) => Value::Array(self.items(*levels, cursors, |cursors| element.read(cursors))?),

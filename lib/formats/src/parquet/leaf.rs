@@ -18,6 +18,7 @@ use parquet::{
     schema::types::{ColumnDescPtr, Type},
 };
 use std::sync::Arc;
+use uuid::Uuid;
 
 const NANO_TIMESTAMP: &str = "io.debezium.time.NanoTimestamp";
 
@@ -282,8 +283,8 @@ fn value(schema: &Schema, field: Field) -> Result<Value> {
         Field::Decimal(Decimal::Bytes { value, .. }) => Value::Bytes(Bytes::copy_from_slice(value.data())),
         Field::Str(text) => Value::string(text),
         Field::Bytes(uuid) if schema.kind == SchemaType::String => {
-            let hex = format!("{:032x}", u128::from_be_bytes(uuid.data().try_into().map_err(damaged)?));
-            Value::string([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))
+            let uuid = Uuid::from_bytes(uuid.data().try_into().map_err(damaged)?);
+            Value::string(&*uuid.hyphenated().encode_lower(&mut Uuid::encode_buffer()))
         }
         Field::Bytes(bytes) => Value::Bytes(Bytes::copy_from_slice(bytes.data())),
         Field::Group(_) | Field::ListInternal(_) | Field::MapInternal(_) => return Err(inconsistent()),

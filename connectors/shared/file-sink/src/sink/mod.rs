@@ -86,6 +86,6 @@ pub use target::{Catalog, CatalogError, MAX_RECORD_BYTES, Output, RetryPolicy, S
 pub use task::{FilesTask, preview::preview};
 pub use verify::{
     AddedColumns, Image, MissingColumn, RecordedChange, RecordedChanges, StoredChanges, StoredFile, StoredFiles,
-    can_verify, push_cell, verifier,
+    can_verify, push_cell, verifier, write_bytes,
 };
 pub use written::WrittenFiles;

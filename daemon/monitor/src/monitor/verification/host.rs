@@ -30,8 +30,11 @@ use levada_reconciler::ListedTable;
 use levada_table_sync::{TableRecord, resync_remedy};
 use levada_telemetry::secrets;
 use levada_transforms::Chained;
-use levada_verify::{Control, Drained, Host, Obstacle, Source, SpillFile, Stages, TableReport};
-use std::{collections::BTreeMap, sync::Arc};
+use levada_verify::{Control, Drained, Host, Obstacle, Source, SpillFile, Stages, TableReport, is_called};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// A spill file leaves this much disk space free, and a quarter of the space that was free at its creation.
 const MIN_FREE_BYTES: u64 = 512 << 20;
@@ -72,6 +75,23 @@ impl Connector {
             self.name, self.plugin.info.class
         ))
     }
+
+    /// Whether it has a preset, and no transform that may change a record's topic.
+    fn keeps_topics(&self) -> bool {
+        // The transform of `preset=changes` keeps it.
+        let keeps_topic = |alias: &str| {
+            let class = self.config.get(&format!("transforms.{alias}.type"));
+            alias.is_empty() || class.is_some_and(|class| class.trim().ends_with("ChangeRows"))
+        };
+        let mut aliases = self.config.get("transforms").map_or("", String::as_str).split(',');
+        Preset::of(&self.config).is_some() && aliases.all(|alias| keeps_topic(alias.trim()))
+    }
+}
+
+/// The topics that only dropped tables have.
+fn retired_topics(tables: &[TableRecord]) -> Vec<String> {
+    let live: BTreeSet<_> = tables.iter().filter(|record| !record.is_gone).map(|record| &record.topic).collect();
+    tables.iter().map(|record| &record.topic).filter(|topic| !live.contains(topic)).cloned().collect()
 }
 
 impl Services {
@@ -102,8 +122,8 @@ impl Services {
         };
         let (mut writers, other_sinks) = (of_kind("source"), of_kind("sink"));
         let names = control.request.source.clone().map_or_else(|| writers.clone(), |one| vec![one]);
-        let (mut sources, mut rejection, mut records) = (Vec::new(), None, Vec::new());
-        let mut baselines = Vec::new();
+        let mut sources = Vec::new();
+        let mut rejection = None;
         for name in names {
             let connector = self.connector(&name, &registry)?;
             if connector.plugin.info.kind != ConnectorKind::Source {
@@ -114,17 +134,8 @@ impl Services {
                 continue;
             };
             let stages = self.stages(&connector.config, &plugins, &unregistered)?;
-            let (mut retired_topics, own) =
-                (Vec::new(), TableRecord::all(&host.source_offsets(&name)?).collect::<Vec<_>>());
-            if is_change_log || preset::is_mirror(&connector.config) {
-                let is_retired = |topic: &&String| own.iter().all(|record| record.is_gone || record.topic != **topic);
-                retired_topics.extend(
-                    own.iter().filter(|record| record.is_gone).map(|record| &record.topic).filter(is_retired).cloned(),
-                );
-            }
-            baselines.push(Coverage::new(self.monitor.view(), &name, &host.sink.name, &own));
-            records.extend(own);
-            sources.push(Source { topics: self.monitor.view().topics(&name), retired_topics, name, check, stages });
+            let topics = self.monitor.view().topics(&name);
+            sources.push(Source { topics, retired_topics: Vec::new(), name, check, stages });
             host.sources.push(connector);
         }
         if sources.is_empty() {
@@ -135,7 +146,19 @@ impl Services {
         writers.retain(|name| sources.iter().all(|source| source.name != *name));
         let written = writers.iter().flat_map(|name| self.monitor.view().topics(name));
         host.shared_topics = written.filter(|topic| host.subscribes(topic)).collect();
-        host.narrow(&control.request.tables, &records);
+        host.narrow(&control.request.tables)?;
+
+        let mut records = Vec::new();
+        let mut baselines = Vec::new();
+        for (source, connector) in sources.iter_mut().zip(&host.sources) {
+            let own: Vec<_> = TableRecord::all(&host.source_offsets(&source.name)?).collect();
+            if is_change_log || preset::is_mirror(&connector.config) {
+                source.retired_topics = retired_topics(&own);
+            }
+            baselines.push(Coverage::new(self.monitor.view(), &source.name, name, &own));
+            records.extend(own);
+        }
+
         control.update(|report| {
             (report.sources, report.other_sinks) =
                 (sources.iter().map(|source| source.name.clone()).collect(), other_sinks);
@@ -198,7 +221,15 @@ impl Services {
         let mut consumer = options.map_err(unusable)?.consumer;
         consumer.excluded_topics = self.options.policy.restrictions.reserved_topics();
         let bus = self.bus.for_connector(&sink.config).unwrap_or_else(|| Arc::clone(&self.bus));
-        Ok(Worker { services: self, bus, consumer, sink, sources: Vec::new(), shared_topics: Vec::new() })
+        Ok(Worker {
+            services: self,
+            bus,
+            consumer,
+            sink,
+            sources: Vec::new(),
+            shared_topics: BTreeSet::new(),
+            only_tables: None,
+        })
     }
 
     /// Resolves and checks a connector's configuration, as the start of a task does.
@@ -258,41 +289,47 @@ struct Worker<'a> {
     sink: Connector,
     sources: Vec<Connector>,
     /// The sink's topics that sources outside this run have written.
-    shared_topics: Vec<String>,
+    shared_topics: BTreeSet<String>,
+    /// See [`Host::only_tables`].
+    only_tables: Option<BTreeSet<String>>,
 }
 
 impl Worker<'_> {
-    /// Limits the run to the topics of the chosen tables, if each topic is certain to be one table's copy. The run then
-    /// reads no other table, and does not wait for one that the sink has stopped.
-    fn narrow(&mut self, chosen: &[String], tables: &[TableRecord]) {
-        let is_plain = |one: &Connector| {
-            // The transform of `preset=changes` keeps a record's topic.
-            let keeps_topic = |alias: &str| {
-                let class = one.config.get(&format!("transforms.{alias}.type"));
-                alias.is_empty() || class.is_some_and(|class| class.trim().ends_with("ChangeRows"))
-            };
-            let mut aliases = one.config.get("transforms").map_or("", String::as_str).split(',');
-            Preset::of(&one.config).is_some() && aliases.all(|alias| keeps_topic(alias.trim()))
-        };
-        let topics_of = |wanted: &String| {
-            let is_called =
-                |name: &str| name == wanted || name.split_once('.').is_some_and(|(_, short)| short == wanted);
-            let found = tables
-                .iter()
-                .filter(|record| !record.is_gone && is_called(&record.table) && self.subscribes(&record.topic));
-            Some(found.map(|record| record.topic.clone()).collect::<Vec<_>>()).filter(|topics| !topics.is_empty())
-        };
-        let topics = chosen.iter().map(topics_of).collect::<Option<Vec<_>>>().unwrap_or_default().concat();
-        if !topics.is_empty() && self.sources.iter().chain([&self.sink]).all(is_plain) {
-            (self.consumer.topics, self.consumer.topics_regex) = (topics, None);
-            self.consumer.topics.sort();
-            self.consumer.topics.dedup();
+    /// Limits the run to the chosen tables and their topics, if each topic is certain to be one table's copy. The run then
+    /// describes and reads no other table, and does not wait for one that the sink has stopped.
+    fn narrow(&mut self, chosen: &[String]) -> Result<()> {
+        if chosen.is_empty() || !self.sources.iter().chain([&self.sink]).all(Connector::keeps_topics) {
+            return Ok(());
         }
+
+        let mut called = self.tables(|name, _| chosen.iter().any(|wanted| is_called(name, wanted)))?;
+        called.retain(|record| !record.is_gone && self.subscribes(&record.topic));
+        if !chosen.iter().all(|wanted| called.iter().any(|record| is_called(&record.table, wanted))) {
+            return Ok(());
+        }
+
+        // An earlier release may have given one topic to several tables.
+        let topics: BTreeSet<_> = called.into_iter().map(|record| record.topic).collect();
+        let tables = self.tables(|_, topic| topics.contains(topic))?;
+
+        self.only_tables = Some(tables.into_iter().map(|record| record.table).collect());
+        self.consumer.topics = topics.into_iter().collect();
+        self.consumer.topics_regex = None;
+        Ok(())
     }
 
-    /// The sink's positions in the topics with the results of applications, or in the others.
-    fn positions_of(&self, has_results: bool) -> Result<Vec<GroupPosition>> {
-        let mut positions = self.call(self.bus.group_positions(&self.consumer))?.partitions;
+    /// Those tables of all sources whose name and topic are wanted.
+    fn tables(&self, is_wanted: impl Fn(&str, &str) -> bool) -> Result<Vec<TableRecord>> {
+        let mut tables = Vec::new();
+        for source in &self.sources {
+            tables.extend(TableRecord::all(&self.call(self.services.offsets.of_tables(&source.name, &is_wanted))?));
+        }
+        Ok(tables)
+    }
+
+    /// The positions of a consumer in the topics with the results of applications, or in the others.
+    fn positions_of(&self, consumer: &ConsumerOptions, has_results: bool) -> Result<Vec<GroupPosition>> {
+        let mut positions = self.call(self.bus.group_positions(consumer))?.partitions;
         positions.retain(|one| writer_of(&self.services.monitor, &one.partition.topic).is_some() == has_results);
         Ok(positions)
     }
@@ -378,15 +415,28 @@ impl Host for Worker<'_> {
     }
 
     fn has_other_source(&self, topic: &str) -> bool {
-        self.shared_topics.iter().any(|shared| shared == topic)
+        self.shared_topics.contains(topic)
     }
 
     fn result_positions(&self) -> Result<Vec<GroupPosition>> {
-        self.positions_of(true)
+        self.positions_of(&self.consumer, true)
     }
 
     fn positions(&self) -> Result<Vec<GroupPosition>> {
-        self.positions_of(false)
+        self.positions_of(&self.consumer, false)
+    }
+
+    fn positions_in(&self, topics: &BTreeSet<Arc<str>>) -> Result<Vec<GroupPosition>> {
+        let topics: Vec<_> = topics.iter().filter(|topic| self.subscribes(topic)).map(ToString::to_string).collect();
+        if topics.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        self.positions_of(&ConsumerOptions { topics, topics_regex: None, ..self.consumer.clone() }, false)
+    }
+
+    fn only_tables(&self) -> Option<&BTreeSet<String>> {
+        self.only_tables.as_ref()
     }
 
     fn fetch(&self, partition: &TopicPartition, offset: i64) -> Result<PartitionRecords> {
@@ -394,7 +444,8 @@ impl Host for Worker<'_> {
     }
 
     fn source_offsets(&self, source: &str) -> Result<Vec<(SourcePartition, SourceOffset)>> {
-        self.call(self.services.offsets.all(source))
+        let is_needed = |table: &str, _: &str| self.only_tables.as_ref().is_none_or(|tables| tables.contains(table));
+        self.call(self.services.offsets.of_tables(source, is_needed))
     }
 
     fn signal(&self, source: &str, signal: TaskSignal) {

@@ -7,8 +7,9 @@ use levada_connector_api::{
     verify::{Cell, Kind, Row},
 };
 use levada_formats::{Clock, NativeType, TimeUnit, is_cut_json};
+use levada_java_compat::decimal::write_plain;
 use serde_json::Value as Json;
-use std::fmt::Write as _;
+use std::{fmt::Write as _, mem};
 
 /// The kind of a list whose elements have several spellings, such as decimals and times.
 const TYPED_LIST: &str = "typed list";
@@ -74,7 +75,9 @@ impl Form {
         scratch.clear();
         match self {
             Self::Time(time) if let Ok(moment) = time.read(value) => time.write(moment, scratch),
-            Self::Decimal(decimal) if let Ok(digits) = decimal.text(value) => scratch.push_str(&digits),
+            Self::Decimal(decimal) if let Ok((unscaled, scale)) = decimal.read(value) => {
+                write_ascii(scratch, |out| write_plain(unscaled, scale, out));
+            }
             _ => return plain_text(kind, schema, value, scratch),
         }
         scratch
@@ -133,14 +136,18 @@ fn plain_text<'a>(kind: &Kind, schema: Option<&Schema>, value: &'a Value, out: &
         Value::Float64(number) if *kind == Kind::Float32 && !is_single(*number) => _ = write!(out, "double {number:e}"),
         Value::Float32(number) => _ = write!(out, "{number:e}"),
         Value::Float64(number) => _ = write!(out, "{number:e}"),
-        Value::Bytes(bytes) => _ = write!(out, "\\x{}", hex::encode(bytes)),
-        Value::Array(values) => *out = list(values.iter().map(|item| element(kind, items, item))),
+        Value::Bytes(bytes) => write_ascii(out, |out| write_bytes(bytes, out)),
+        Value::Array(values) => {
+            let form = Form::of(kind, items);
+            write_list(kind, values.iter().map(|item| (form, items, item)), out);
+        }
         Value::Map(entries) => {
-            *out = list(entries.iter().flat_map(|(key, item)| [element(kind, keys, key), element(kind, items, item)]));
+            let [key_form, form] = [keys, items].map(|schema| Form::of(kind, schema));
+            write_list(kind, entries.iter().flat_map(|(key, item)| [(key_form, keys, key), (form, items, item)]), out);
         }
         Value::Struct(parts) => {
-            let fields = parts.schema.fields.iter().zip(&parts.values);
-            *out = list(fields.map(|(field, part)| element(kind, Some(&field.schema), part)));
+            let schemas = parts.schema.fields.iter().map(|field| Some(&*field.schema));
+            write_list(kind, schemas.zip(&parts.values).map(|(own, part)| (Form::of(kind, own), own, part)), out);
         }
     }
     out
@@ -151,20 +158,57 @@ fn is_single(number: f64) -> bool {
     number.is_nan() || f64::from(number as f32).to_bits() == number.to_bits()
 }
 
-fn list(elements: impl Iterator<Item = String>) -> String {
-    format!("[{}]", elements.collect::<Vec<_>>().join(","))
+/// Appends `\x` and two hexadecimal digits for each byte.
+pub fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(b"\\x");
+    let start = out.len();
+    out.resize(start + 2 * bytes.len(), 0);
+
+    // It fails only for a slice of another length.
+    let _ = hex::encode_to_slice(bytes, &mut out[start..]);
 }
 
-/// A part of a nested value. Quotes keep strings apart from nulls and separators.
-fn element(kind: &Kind, schema: Option<&Schema>, value: &Value) -> String {
+/// Appends text with a function that writes bytes, without a second buffer.
+fn write_ascii(out: &mut String, write: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = mem::take(out).into_bytes();
+    write(&mut bytes);
+    *out = String::from_utf8(bytes).unwrap_or_default();
+}
+
+/// Appends the parts of a nested value, each with its form and its schema.
+fn write_list<'a>(kind: &Kind, parts: impl Iterator<Item = (Form, Option<&'a Schema>, &'a Value)>, out: &mut String) {
+    let is_typed = matches!(kind, Kind::Other(name) if name == TYPED_LIST);
     let mut scratch = String::new();
-    let text = Form::of(kind, schema).text(kind, schema, value, &mut scratch);
-    match (kind, value) {
-        (Kind::Other(name), _) if name == TYPED_LIST => respelled(text),
-        (_, Value::String(_)) if is_quoted_document(text) => text.to_owned(),
-        (_, Value::String(_)) => Json::from(text).to_string(),
-        _ => text.to_owned(),
+
+    out.push('[');
+    for (index, (form, schema, value)) in parts.enumerate() {
+        if index > 0 {
+            out.push(',');
+        }
+
+        // Quotes keep strings apart from nulls and separators.
+        let text = form.text(kind, schema, value, &mut scratch);
+        match value {
+            Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) if matches!(form, Form::Plain) => {
+                out.push_str(text);
+            }
+            _ if is_typed => write_respelled(text, out),
+            Value::String(_) if !is_quoted_document(text) => write_quoted(text, out),
+            _ => out.push_str(text),
+        }
     }
+    out.push(']');
+}
+
+/// Appends a JSON string.
+fn write_quoted(text: &str, out: &mut String) {
+    if text.bytes().any(|byte| matches!(byte, b'"' | b'\\' | ..b' ')) {
+        return out.push_str(&Json::from(text).to_string());
+    }
+
+    out.push('"');
+    out.push_str(text);
+    out.push('"');
 }
 
 /// Whether the sink has put the quotes around an element, because readers would reject it as a document.
@@ -172,21 +216,72 @@ fn is_quoted_document(text: &str) -> bool {
     text.starts_with('"') && serde_json::from_str::<String>(text).is_ok_and(|document| is_cut_json(&document))
 }
 
-/// One spelling for a typed element and for the text that PostgreSQL or the sink gives it.
-fn respelled(text: &str) -> String {
+/// Appends the one spelling of a typed element and of the text that PostgreSQL or the sink gives it.
+fn write_respelled(text: &str, out: &mut String) {
     match text {
-        "t" => return "true".to_owned(),
-        "f" => return "false".to_owned(),
+        "t" => return out.push_str("true"),
+        "f" => return out.push_str("false"),
         _ => {}
     }
 
     // A decimal has no exponent, so none is rounded here.
-    if let (true, Ok(number)) = (text.contains(char::is_alphabetic), text.parse::<f64>()) {
-        return number.to_string();
+    if text.contains(char::is_alphabetic)
+        && let Ok(number) = text.parse::<f64>()
+    {
+        let _ = write!(out, "{number}");
+        return;
     }
 
     let text = text.trim_end_matches('Z').trim_end_matches("+00");
-    let Some((whole, fraction)) = text.split_once('.') else { return text.replace('T', " ") };
-    let zero = if matches!(whole, "" | "-") { "0" } else { "" };
-    format!("{whole}{zero}.{}", fraction.trim_end_matches('0')).trim_end_matches('.').replace('T', " ")
+    let spaced = |letter| if letter == 'T' { ' ' } else { letter };
+    let Some((whole, fraction)) = text.split_once('.') else { return out.extend(text.chars().map(spaced)) };
+
+    out.extend(whole.chars().map(spaced));
+    if matches!(whole, "" | "-") {
+        out.push('0');
+    }
+
+    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
+    if !fraction.is_empty() {
+        out.push('.');
+        out.extend(fraction.chars().map(spaced));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text_of(kind: &str, value: &Value) -> String {
+        let mut row = Row::default();
+        push(&Kind::Other(kind.to_owned()), None, value, &mut row);
+        row.text(0).unwrap()
+    }
+
+    #[test]
+    fn strings_in_a_list_differ_from_nulls_and_separators() {
+        let inner = Value::Array(vec![Value::Int32(-10), Value::Bytes(vec![0, 171].into())]);
+        let list = Value::Array(vec![
+            Value::string("a,b"),
+            Value::string("\"\\\n"),
+            Value::string("null"),
+            Value::Null,
+            inner,
+        ]);
+
+        assert_eq!(text_of("nested", &list), r#"["a,b","\"\\\n","null",null,[-10,\x00ab]]"#);
+        assert_eq!(text_of("nested", &Value::Array(Vec::new())), "[]");
+    }
+
+    #[test]
+    fn a_typed_element_has_one_spelling() {
+        let texts = ["t", "100", "1.50", "2.00", "-.5", "1.5e2", "2024-01-31T10:00:00.500Z", "2024-01-31 10:00:00+00"];
+        let mut items = Vec::from(texts.map(Value::string));
+        items.extend([Value::Int64(100), Value::Float64(150.0), Value::Null]);
+
+        assert_eq!(
+            text_of(TYPED_LIST, &Value::Array(items)),
+            "[true,100,1.5,2,-0.5,150,2024-01-31 10:00:00.5,2024-01-31 10:00:00,100,150,null]"
+        );
+    }
 }

@@ -12,7 +12,7 @@ mod rows;
 mod scan;
 mod shape;
 
-pub use cells::push as push_cell;
+pub use cells::{push as push_cell, write_bytes};
 pub use changes::{Image, RecordedChange, RecordedChanges, StoredChanges};
 pub use check::{can_verify, verifier};
 pub use files::{StoredFile, StoredFiles};
