@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 import connect
+import http_mocks
 import levada
 import rights
 
@@ -202,6 +203,62 @@ def test_records_are_decoded_by_the_converters_of_the_node(cli, broker, unique):
     assert cli.text("consume", topic, "--values-as", "auto", "--search", ":49}", "-n", 2, "-F", "%o ") == "49 99 "
     cli.refused("consume", topic, "--values-as", "xml", code=VALIDATION, words=["xml", "avro"])
     cli.refused("consume", topic, "--values-as", "avro", environment={"LEVADA_URL": ""}, code=VALIDATION, words=["--url"])
+
+
+def produce_framed(cli, topic, values):
+    """Produces pairs of a schema id and the bytes that follow it."""
+    framed = [base64.b64encode(b"\0" + number.to_bytes(4, "big") + body).decode() for number, body in values]
+    cli.run("produce", topic, "--input", "json", stdin="".join(json.dumps({"value": {"base64": value}}) + "\n" for value in framed))
+
+
+def test_the_command_and_the_node_read_every_schema_language_alike(cli, broker, unique):
+    topic, worker = unique("cli-mixed"), connect.Connect(broker.rest_url)
+    cli.run("topics", "create", topic, "-p", 1)
+
+    def register(name, kind, schema, **more):
+        return worker.call("POST", f"/registry/subjects/{topic}-{name}/versions", {"schemaType": kind, "schema": schema, **more}).body["id"]
+
+    def record(name, field, kind):
+        return json.dumps({"type": "record", "name": name, "fields": [{"name": field, "type": kind}]})
+
+    register("day", "AVRO", record("Day", "day", {"type": "int", "logicalType": "date"}))
+    avro = register("avro", "AVRO", record("Order", "n", "Day"), references=[{"name": "Day", "subject": f"{topic}-day", "version": 1}])
+    protobuf = register("protobuf", "PROTOBUF", 'syntax = "proto3"; message Order { int32 n = 1; }')
+    document = register("json", "JSON", json.dumps({"type": "object", "properties": {"n": {"type": "integer"}}}))
+    produce_framed(cli, topic, [(avro, b"\2"), (protobuf, b"\0\x08\7"), (document, b'{"n":8}'), (0x7f7f7f7f, b"?")] * 3)
+
+    expected = ['{"n":{"day":"1970-01-02"}}', '{"n":7}', '{"n":8}', "\0\x7f\x7f\x7f\x7f?"] * 3
+    assert cli.text("consume", topic, "--values-as", "readable", "-F", "%v\\n").splitlines() == expected
+    page = worker.call("GET", f"/v1/topics/{topic}/records?from=earliest&decode=true").body
+    assert [found["value"].get("decoded") for found in page["records"]] == [*expected[:3], None] * 3
+
+    assert cli.text("consume", topic, "--values-as", "auto", "--filter", "value.n == 7", "-F", "%o ") == "1 5 9 "
+    page = worker.call("GET", f"/v1/topics/{topic}/records?filter=value.n==7").body
+    assert [found["offset"] for found in page["records"]] == [9, 5, 1]
+
+
+def test_decoding_asks_the_node_for_each_schema_and_not_for_records(cli, unique):
+    topic, requests = unique("cli-requests"), []
+    cli.run("topics", "create", topic, "-p", 1)
+    produce_framed(cli, topic, [(1, b"\2")] * 1000)
+    schema = {"schema": json.dumps({"type": "record", "name": "Order", "fields": [{"name": "n", "type": "int"}]})}
+
+    def node(records_status, schema_status):
+        def respond(request):
+            requests.append(request.query)
+            status = records_status if "offset" in request.query else schema_status
+            return status, schema if status == 200 else {"message": f"status {status}"}, {}
+
+        return http_mocks.serve(respond)
+
+    with node(200, 200) as url:
+        assert cli.text("consume", topic, "--values-as", "readable", "--url", url, "-F", "%v") == '{"n":1}' * 1000
+    assert len(requests) == 3
+
+    # A topic that the node hides is not shown, and an outage does not pass for records without a schema.
+    for statuses, message in [((403, 200), "status 403"), ((200, 500), "status 500")]:
+        with node(*statuses) as url:
+            cli.refused("consume", topic, "--values-as", "readable", "--url", url, code=FAILED, words=[message])
 
 
 def test_a_log_is_followed_until_its_reader_leaves(cli, scratch, unique):

@@ -7,6 +7,7 @@ mod auto;
 mod bytes_converter;
 mod catalog;
 mod detect;
+pub mod display;
 mod dry_run;
 mod encoding;
 mod error;
@@ -33,7 +34,9 @@ pub use levada_formats::{picker::Picker, row_program::RowEncoder};
 pub use levada_java_compat::values::SchemaAndValue;
 pub use plugin::{PluginConverter, RecordPart, raw_headers, serialized_bytes, serialized_header, serialized_value};
 pub(crate) use primitive::{PrimitiveConverter, PrimitiveKind};
-pub use schema::{BuiltinRegistry, Known, Registry, definition as schema_definition, has_schema_id};
+pub use schema::{
+    BuiltinRegistry, HttpRegistry, Known, Registry, RegistryTransport, definition as schema_definition, has_schema_id,
+};
 pub(crate) use simple_header::SimpleHeaderConverter;
 pub(crate) use string::StringConverter;
 
@@ -125,7 +128,7 @@ pub trait Converter: Send + Sync {
 
 /// The fast path of [`Converter::to_connect_with`]. It remembers the last schema, so that a record with the same one takes no
 /// lock, and it never waits.
-pub trait BatchReader {
+pub trait BatchReader: Send {
     /// Deserializes a value, in which the parts that are not picked may be null. Returns `None` for an unknown schema, for
     /// unusual input and for every error; the caller then asks the converter itself.
     fn read(&mut self, headers: &[RawHeader], bytes: &Bytes) -> Option<SchemaAndValue>;

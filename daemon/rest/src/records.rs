@@ -8,10 +8,9 @@ use super::{
     extract::{JsonBody, Params, Query},
     v1::ProducedRecords,
 };
-use crate::admin::{self, NewRecord, Start};
+use crate::admin::{self, NewRecord, RecordFilter, Start};
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use levada_env::time::Duration;
-use levada_expressions::Condition;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -80,10 +79,10 @@ pub(crate) async fn page(
     Ok(Json(page))
 }
 
-async fn compile(filter: Option<String>) -> Result<Option<Condition>> {
+async fn compile(filter: Option<String>) -> Result<Option<RecordFilter>> {
     let Some(filter) = filter.filter(|filter| !filter.trim().is_empty()) else { return Ok(None) };
     // Compile on a blocking thread, because parsing takes milliseconds.
-    let compiled = tokio::task::spawn_blocking(move || Condition::compile(&filter)).await;
+    let compiled = tokio::task::spawn_blocking(move || RecordFilter::compile(&filter)).await;
     let compiled = compiled.map_err(|_| RestError::http(StatusCode::INTERNAL_SERVER_ERROR))?;
     compiled.map(Some).map_err(|error| RestError::bad_request(format!("Invalid filter: {error}")))
 }

@@ -1,6 +1,6 @@
 //! Conditions over records that are already decoded to JSON, for the CLI and the record search.
 
-use crate::{Dialect, Expression, ExpressionError, Kind};
+use crate::{Dialect, Expression, ExpressionError, Kind, Part};
 use serde_json::Value as Json;
 
 /// A record as a [`Condition`] sees it.
@@ -29,6 +29,12 @@ impl Condition {
     /// some milliseconds.
     pub fn compile(source: &str) -> Result<Self, ExpressionError> {
         Expression::compile(source, Dialect::Cel, Some(Kind::Bool)).map(Self)
+    }
+
+    /// The members of the key or the value that it may read, each as the names that lead to it. An empty path stands for the
+    /// whole. No other member affects a result, so a [`RecordView`] may omit them.
+    pub fn paths(&self, part: Part) -> Vec<Vec<&str>> {
+        self.0.paths(part)
     }
 
     /// Whether it is true for a record. An error concerns this record only.

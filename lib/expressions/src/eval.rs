@@ -167,6 +167,13 @@ impl Expression {
         Evaluator::of(record, self).boolean(&self.root)
     }
 
+    pub(crate) fn paths(&self, part: Part) -> Vec<Vec<&str>> {
+        self.root.paths_in(match part {
+            Part::Key => Variable::Key,
+            Part::Value => Variable::Value,
+        })
+    }
+
     pub(crate) fn test_view(&self, view: &RecordView<'_>) -> Evaluated<bool> {
         let RecordView { topic, partition, timestamp, .. } = *view;
         Evaluator { topic, partition, timestamp, ..Evaluator::new(Parts::Json(view), self.dialect) }.boolean(&self.root)

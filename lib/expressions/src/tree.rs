@@ -58,13 +58,39 @@ impl Node {
 
     /// Whether the node is a variable, or a path of constant names below one, such as `value.after['a']`.
     pub(crate) fn is_path(&self) -> bool {
+        self.path().is_some()
+    }
+
+    /// The variable and the names of a node that [is a path](Self::is_path).
+    fn path(&self) -> Option<(Variable, Vec<&str>)> {
         match &self.op {
-            Op::Variable(_) => true,
-            Op::Field(parent, _) => parent.is_path(),
-            Op::Binary(Binary::Index | Binary::OptionalIndex, pair) => {
-                pair[0].is_path() && matches!(pair[1].op, Op::Constant(Val::String(_)))
-            }
-            _ => false,
+            Op::Variable(variable) => Some((*variable, Vec::new())),
+            Op::Field(parent, name) => parent.path_to(name),
+            Op::Binary(Binary::Index | Binary::OptionalIndex, pair) => match &pair[1].op {
+                Op::Constant(Val::String(name)) => pair[0].path_to(name),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    fn path_to<'a>(&'a self, member: &'a str) -> Option<(Variable, Vec<&'a str>)> {
+        let (variable, mut names) = self.path()?;
+        names.push(member);
+        Some((variable, names))
+    }
+
+    /// The paths of everything that the node may read of a variable.
+    pub(crate) fn paths_in(&self, wanted: Variable) -> Vec<Vec<&str>> {
+        let path = match &self.op {
+            Op::Has(parent, name) => parent.path_to(name),
+            _ => self.path(),
+        };
+
+        match path {
+            Some((variable, names)) if variable == wanted => vec![names],
+            Some(_) => Vec::new(),
+            None => self.operands().into_iter().flat_map(|operand| operand.paths_in(wanted)).collect(),
         }
     }
 }

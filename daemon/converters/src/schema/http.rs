@@ -15,29 +15,43 @@ use levada_registry_client::{
 use levada_schema_registry::{Content, Reference};
 use serde_json::{Map, Value as Json, json};
 use std::{
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A registry at one or more URLs.
-pub(super) struct HttpRegistry {
-    servers: Vec<(Url, HttpClient)>,
+/// Carries the requests of an [`HttpRegistry`].
+pub trait RegistryTransport: Send + Sync {
+    /// Blocks until it has the body of a successful response. The error is retriable unless the registry rejected the request.
+    fn send(&self, route: Route<'_>, query: &[(&str, &str)]) -> Result<Json, ConvertError>;
+}
+
+/// A registry that is reached through its REST API.
+pub struct HttpRegistry {
+    transport: Arc<dyn RegistryTransport>,
+}
+
+/// The one or more URLs of a registry.
+pub(super) struct Servers {
+    clients: Vec<(Url, HttpClient)>,
     /// The index of the server that responded last.
     last: AtomicUsize,
     runtime: Option<tokio::runtime::Handle>,
 }
 
-impl HttpRegistry {
+impl Servers {
     /// `urls` is a comma-separated list of servers, which are tried in turn.
     pub(super) fn new(
         urls: &str,
         config: &Config,
         runtime: Option<tokio::runtime::Handle>,
     ) -> Result<Self, ConvertError> {
-        let mut servers = Vec::new();
+        let mut clients = Vec::new();
         for text in urls.split(',').map(str::trim).filter(|text| !text.is_empty()) {
             let wrong = |cause: String| ConvertError::new(format!("schema.registry.url can't be used: {cause}"));
             let mut url = Url::parse(text).map_err(|cause| wrong(cause.to_string()))?;
@@ -55,20 +69,22 @@ impl HttpRegistry {
                 auth,
                 redirects: Redirects::KeepingTheBody,
             };
-            servers.push((url, HttpClient::new(&settings).map_err(|error| ConvertError::new(error.to_string()))?));
+            clients.push((url, HttpClient::new(&settings).map_err(|error| ConvertError::new(error.to_string()))?));
         }
-        Ok(Self { servers, last: AtomicUsize::new(0), runtime })
+        Ok(Self { clients, last: AtomicUsize::new(0), runtime })
     }
+}
 
+impl RegistryTransport for Servers {
     /// Returns the first final response of any server. If there is none, the error is retriable.
     fn send(&self, route: Route<'_>, query: &[(&str, &str)]) -> Result<Json, ConvertError> {
         let Some(runtime) = &self.runtime else {
             return Err(ConvertError::new("no async runtime for registry requests"));
         };
         let (mut failures, first) = (Vec::new(), self.last.load(Ordering::Relaxed));
-        for turn in 0..self.servers.len() {
-            let at = (first + turn) % self.servers.len();
-            let Some((base, client)) = self.servers.get(at) else { continue };
+        for turn in 0..self.clients.len() {
+            let at = (first + turn) % self.clients.len();
+            let Some((base, client)) = self.clients.get(at) else { continue };
             let mut call = http_call(Request::new(base, route, query));
             if matches!(route, Route::SetLevel(..)) {
                 call.method = Method::PUT;
@@ -88,6 +104,13 @@ impl HttpRegistry {
         }
         Err(ConvertError::retriable(format!("the schema registry does not respond: {}", failures.join("; "))))
     }
+}
+
+impl HttpRegistry {
+    /// A registry whose requests `transport` carries.
+    pub fn new(transport: Arc<dyn RegistryTransport>) -> Self {
+        Self { transport }
+    }
 
     fn known(&self, json: &Json, id: Option<i32>, version: Option<i32>) -> Result<Known, ConvertError> {
         let object = json.as_object().ok_or_else(|| unexpected("an object"))?;
@@ -103,7 +126,7 @@ impl HttpRegistry {
     fn resolve(&self, references: &[Reference]) -> Result<Vec<(Reference, Content)>, ConvertError> {
         let fetch = |reference: &Reference| {
             let version = reference.version.to_string();
-            let json = self.send(Route::Version(&reference.subject, &version), &[("deleted", "true")])?;
+            let json = self.transport.send(Route::Version(&reference.subject, &version), &[("deleted", "true")])?;
             let content = json.as_object().and_then(Content::from_json).ok_or_else(|| unexpected("a schema"))?;
             let inner = content.references.clone();
             Ok((content, inner))
@@ -194,7 +217,9 @@ fn request(content: &Content) -> Json {
 
 impl Registry for HttpRegistry {
     fn register(&self, subject: &str, content: &Content, normalize: bool) -> Result<Known, ConvertError> {
-        let json = self.send(Route::Register(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
+        let json = self
+            .transport
+            .send(Route::Register(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
         // Older registries return only the id.
         let mut known = json!({ "id": json.get("id"), "guid": json.get("guid"), "version": json.get("version") });
         // A new version inherits the rules of the one before it.
@@ -206,24 +231,25 @@ impl Registry for HttpRegistry {
     }
 
     fn look_up(&self, subject: &str, content: &Content, normalize: bool) -> Result<Known, ConvertError> {
-        let json = self.send(Route::LookUp(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
+        let json =
+            self.transport.send(Route::LookUp(subject, &request(content)), &[("normalize", &normalize.to_string())])?;
         self.known(&json, None, None)
     }
 
     fn latest(&self, subject: &str) -> Result<Known, ConvertError> {
-        let json = self.send(Route::Version(subject, "latest"), &[])?;
+        let json = self.transport.send(Route::Version(subject, "latest"), &[])?;
         self.known(&json, None, None)
     }
 
     fn version(&self, subject: &str, version: i32) -> Result<Known, ConvertError> {
-        let json = self.send(Route::Version(subject, &version.to_string()), &[])?;
+        let json = self.transport.send(Route::Version(subject, &version.to_string()), &[])?;
         self.known(&json, None, None)
     }
 
     fn by_id(&self, id: i32, subject: &str) -> Result<Known, ConvertError> {
-        let json = self.send(Route::ById(id.into()), &[("subject", subject)])?;
+        let json = self.transport.send(Route::ById(id.into()), &[("subject", subject)])?;
         // The version is optional, because some registries do not report it.
-        let versions = match self.send(Route::VersionsOfId(id.into()), &[]) {
+        let versions = match self.transport.send(Route::VersionsOfId(id.into()), &[]) {
             Err(error) if error.retriable => return Err(error),
             versions => versions.unwrap_or_default(),
         };
@@ -239,16 +265,16 @@ impl Registry for HttpRegistry {
     }
 
     fn relax(&self, subject: &str) -> Result<(), ConvertError> {
-        match self.send(Route::Level(subject), &[]) {
+        match self.transport.send(Route::Level(subject), &[]) {
             Err(error) if !error.retriable => {
-                self.send(Route::SetLevel(subject, &json!({ "compatibility": "NONE" })), &[]).map(drop)
+                self.transport.send(Route::SetLevel(subject, &json!({ "compatibility": "NONE" })), &[]).map(drop)
             }
             own => own.map(drop),
         }
     }
 
     fn by_guid(&self, guid: &str) -> Result<Known, ConvertError> {
-        let json = self.send(Route::ByGuid(guid), &[])?;
+        let json = self.transport.send(Route::ByGuid(guid), &[])?;
         self.known(&json, Some(json.get("id").and_then(Json::as_i64).unwrap_or(0) as i32), None)
     }
 }

@@ -23,6 +23,7 @@ mod tests;
 pub(crate) use any::AnyFormat;
 pub(crate) use avro::AvroFormat;
 pub use framing::has_schema_id;
+pub use http::{HttpRegistry, RegistryTransport};
 pub(crate) use json::JsonSchemaFormat;
 pub use keys::definition;
 pub(crate) use options::flag;

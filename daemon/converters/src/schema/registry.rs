@@ -1,5 +1,6 @@
 //! The registry that a converter queries: the built-in one, or an external one over HTTP.
 
+use super::http::{HttpRegistry, Servers};
 use crate::ConvertError;
 use levada_connector_api::Config;
 use levada_schema_registry::{Content, Reference, SchemaType};
@@ -101,7 +102,8 @@ pub(crate) fn of_config(config: &Config, builtin: Option<&BuiltinRegistry>) -> R
 
 fn external(urls: &str, config: &Config, builtin: Option<&BuiltinRegistry>) -> Result<Arc<dyn Registry>, ConvertError> {
     let runtime = builtin.map(|builtin| builtin.runtime.clone());
-    Ok(Arc::new(super::http::HttpRegistry::new(urls, config, runtime)?))
+    let servers = Servers::new(urls, config, runtime)?;
+    Ok(Arc::new(HttpRegistry::new(Arc::new(servers))))
 }
 
 struct NoRegistry;

@@ -1,28 +1,28 @@
 //! `levada consume`: reads a range of records without joining a consumer group.
 
 use super::{
-    decode::Decoder,
+    decode::{Decoding, Field},
     filter::Filter,
-    format::{self, Template},
+    format::{self, Shown, Template},
     position::{Position, partitions, record_positions},
 };
 use crate::cli::{
     CliError, complete,
-    output::{Format, write},
-    remote::{Access, Kafka, block_on},
+    output::{Format, say, write, yaml},
+    remote::{Access, Kafka, block_on_with_worker},
 };
 use clap::Args;
 use clap_complete::ArgValueCandidates;
-use levada_client::{ReaderOptions, admin::LATEST};
+use levada_client::{ClientError, PartitionReader, ReaderOptions, admin::LATEST};
 use levada_env::time::Duration;
 use levada_kafka_wire::records::Record;
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 /// How long one fetch waits for records that are not there yet.
 const WAIT: Duration = Duration::from_secs(1);
+
+/// A topic and a partition.
+type Place = (Arc<str>, i32);
 
 /// `levada consume`.
 #[derive(Args, Clone, Debug)]
@@ -91,9 +91,11 @@ pub(crate) struct ConsumeArgs {
 /// Runs `levada consume`.
 pub(in crate::cli) fn run(arguments: &ConsumeArgs) -> Result<(), CliError> {
     let target = arguments.access.target()?;
-    let decoder = Decoder::new(&target, arguments.keys_as.clone(), arguments.values_as.clone())?;
     let mut filter = arguments.filter.as_deref().map(Filter::compile).transpose()?;
-    block_on(async { consume(&Kafka::connect(&target).await?, decoder.as_ref(), filter.as_mut(), arguments).await })?;
+    block_on_with_worker(async {
+        let decoding = Decoding::new(&target, arguments.keys_as.as_deref(), arguments.values_as.as_deref())?;
+        consume(&Kafka::connect(&target).await?, decoding, filter.as_mut(), arguments).await
+    })?;
     if let Some(filter) = filter {
         filter.finish();
     }
@@ -102,11 +104,11 @@ pub(in crate::cli) fn run(arguments: &ConsumeArgs) -> Result<(), CliError> {
 
 async fn consume(
     kafka: &Kafka,
-    decoder: Option<&Decoder>,
+    mut decoding: Decoding,
     mut filter: Option<&mut Filter>,
     arguments: &ConsumeArgs,
 ) -> Result<(), CliError> {
-    let mut read: Vec<(Arc<str>, i32)> = Vec::new();
+    let mut read: Vec<Place> = Vec::new();
     for topic in &arguments.topics {
         read.extend(partitions(kafka, topic).await?);
     }
@@ -114,7 +116,7 @@ async fn consume(
     read.dedup();
     let from = arguments.from.unwrap_or(if arguments.follow { Position::Latest } else { Position::Earliest });
     let starts = record_positions(kafka, &read, from).await?;
-    let mut ends: HashMap<(Arc<str>, i32), i64> = HashMap::new();
+    let mut ends: HashMap<Place, i64> = HashMap::new();
     if !arguments.follow {
         let found = match arguments.until {
             Some(until) => record_positions(kafka, &read, until).await?,
@@ -130,36 +132,21 @@ async fn consume(
         kafka.cluster.reader("levada-cli", ReaderOptions { read_committed: true, ..ReaderOptions::default() });
     reader.assign(&wanted).await?;
     let mut left = arguments.count.unwrap_or(usize::MAX);
+    let mut out = Vec::new();
     while left > 0 && !wanted.is_empty() {
-        let mut fetched: BTreeMap<(Arc<str>, i32), Vec<Record>> = BTreeMap::new();
-        let next = reader.next(WAIT, |topic, partition, _, record| {
-            let place = (topic.clone(), partition);
-            if ends.get(&place).is_none_or(|end| record.offset < *end) {
-                fetched.entry(place).or_default().push(record);
+        let fetched = match fetch(&mut reader).await {
+            Err(error) if error.is_retriable() && arguments.follow => Vec::new(),
+            fetched => fetched?,
+        };
+
+        out.clear();
+        for (place, mut records) in fetched {
+            if let Some(end) = ends.get(&place) {
+                records.truncate(records.partition_point(|record| record.offset < *end));
             }
-        });
-        match next.await {
-            Err(error) if error.is_retriable() && arguments.follow => {}
-            done => drop(done?),
-        }
-        let mut out = Vec::new();
-        for ((topic, partition), mut records) in fetched {
-            if arguments.key.is_none() && arguments.search.is_none() && filter.is_none() {
-                records.truncate(left);
-            }
-            let operands = match decoder.filter(|_| left > 0) {
-                Some(decoder) => decoder.decode(&topic, partition, &mut records, filter.is_some()).await?,
-                None => HashMap::new(),
-            };
-            let wanted = records.iter().filter(|record| {
-                is_wanted(arguments, record)
-                    && filter
-                        .as_mut()
-                        .is_none_or(|filter| filter.matches(&topic, partition, record, operands.get(&record.offset)))
-            });
-            for record in wanted.take(left) {
-                left -= 1;
-                put(&mut out, arguments, &topic, partition, record);
+            if left > 0 && !records.is_empty() {
+                decoding.begin(&place.0, place.1).await?;
+                left -= put_matches(&mut out, arguments, &decoding, filter.as_deref_mut(), &place, &records, left)?;
             }
         }
         if !out.is_empty() && !write(&out)? {
@@ -175,22 +162,91 @@ async fn consume(
     Ok(())
 }
 
-fn is_wanted(arguments: &ConsumeArgs, record: &Record) -> bool {
-    let has =
-        |value: &[u8], text: &str| text.is_empty() || value.windows(text.len()).any(|part| part == text.as_bytes());
-    arguments.key.as_ref().is_none_or(|key| record.key.as_deref() == Some(key.as_bytes()))
-        && arguments.search.as_ref().is_none_or(|text| record.value.as_ref().is_some_and(|value| has(value, text)))
+/// The records of the next fetch, by partition in order.
+async fn fetch(reader: &mut PartitionReader) -> Result<Vec<(Place, Vec<Record>)>, ClientError> {
+    let mut fetched: Vec<(Place, Vec<Record>)> = Vec::new();
+    let each = |topic: &Arc<str>, partition, _, record| match fetched.last_mut() {
+        Some((last, records)) if last.1 == partition && last.0 == *topic => records.push(record),
+        _ => fetched.push(((Arc::clone(topic), partition), vec![record])),
+    };
+    reader.next(WAIT, each).await?;
+
+    fetched.sort_by(|(one, _), (other, _)| one.cmp(other));
+    Ok(fetched)
 }
 
-fn put(out: &mut Vec<u8>, arguments: &ConsumeArgs, topic: &str, partition: i32, record: &Record) {
-    if let Some(template) = &arguments.format {
-        return template.write(out, topic, partition, record);
+/// Appends at most `limit` wanted records, and returns their number.
+fn put_matches(
+    out: &mut Vec<u8>,
+    arguments: &ConsumeArgs,
+    decoding: &Decoding,
+    mut filter: Option<&mut Filter>,
+    &(ref topic, partition): &Place,
+    records: &[Record],
+    limit: usize,
+) -> Result<usize, CliError> {
+    let [keys, values] = decoding.decoders(topic);
+    let mut count = 0;
+
+    for record in records {
+        let key = record.key.as_ref().map(|bytes| keys.field(bytes));
+        let value = record.value.as_ref().map(|bytes| values.field(bytes));
+
+        if is_wanted(arguments, key.as_ref(), value.as_ref())
+            && filter
+                .as_mut()
+                .is_none_or(|filter| filter.matches(topic, partition, record, key.as_ref(), value.as_ref()))
+        {
+            let shown = Shown {
+                topic,
+                partition,
+                offset: record.offset,
+                timestamp: record.timestamp,
+                key: key.as_ref().map(Field::shown),
+                value: value.as_ref().map(Field::shown),
+                headers: &record.headers,
+            };
+            put(out, arguments, &shown);
+            count += 1;
+        }
+
+        decoding.check()?;
+        for (name, field) in [("key", &key), ("value", &value)] {
+            if let Some(cause) = field.as_ref().and_then(Field::failure) {
+                say(&format!("the {name} of {topic}/{partition}@{} is not decoded: {cause}", record.offset));
+            }
+        }
+        if count == limit {
+            break;
+        }
     }
-    let text = match arguments.access.output {
-        Format::Table => format::line(topic, partition, record),
-        Format::Json => format!("{}\n", format::json(topic, partition, record)),
-        Format::Yaml => format!("---\n{}", crate::cli::output::yaml(&format::json(topic, partition, record))),
-        Format::Name => format!("{topic}/{partition}@{}\n", record.offset),
-    };
-    out.extend_from_slice(text.as_bytes());
+    Ok(count)
+}
+
+fn is_wanted(arguments: &ConsumeArgs, key: Option<&Field<'_, '_>>, value: Option<&Field<'_, '_>>) -> bool {
+    let has =
+        |value: &[u8], text: &str| text.is_empty() || value.windows(text.len()).any(|part| part == text.as_bytes());
+    arguments.key.as_ref().is_none_or(|wanted| key.is_some_and(|key| key.shown() == wanted.as_bytes()))
+        && arguments.search.as_ref().is_none_or(|text| value.is_some_and(|value| has(value.shown(), text)))
+}
+
+fn put(out: &mut Vec<u8>, arguments: &ConsumeArgs, record: &Shown<'_>) {
+    if let Some(template) = &arguments.format {
+        return template.write(out, record);
+    }
+
+    match arguments.access.output {
+        Format::Table => format::write_line(out, record),
+        Format::Json => {
+            serde_json::to_writer(&mut *out, &format::json(record)).expect("a record has a JSON form");
+            out.push(b'\n');
+        }
+        Format::Yaml => {
+            let document = yaml(&serde_json::json!(format::json(record)));
+            out.extend_from_slice(format!("---\n{document}").as_bytes());
+        }
+        Format::Name => {
+            out.extend_from_slice(format!("{}/{}@{}\n", record.topic, record.partition, record.offset).as_bytes());
+        }
+    }
 }

@@ -2,43 +2,101 @@
 
 use crate::cli::output::clean;
 use base64::{Engine, prelude::BASE64_STANDARD};
-use bytes::Bytes;
 use jiff::Timestamp;
-use levada_kafka_wire::records::Record;
-use serde_json::{Map, Value as Json, json};
-use std::{fmt::Write, str::FromStr};
+use levada_converters::display::printable_ascii_len;
+use levada_kafka_wire::records::RecordHeader;
+use serde::Serialize;
+use serde_json::{Map, Value as Json};
+use std::{borrow::Cow, io::Write, str::FromStr};
 
-/// A human-readable line: position, time, key and value.
-pub(super) fn line(topic: &str, partition: i32, record: &Record) -> String {
-    let time = time(record.timestamp);
-    let part = |part: &Option<Bytes>| {
-        part.as_ref().map_or_else(|| "null".to_owned(), |part| clean(&String::from_utf8_lossy(part)))
+/// A record to print, with its key and value in the chosen formats.
+pub(super) struct Shown<'a> {
+    pub(super) topic: &'a str,
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    pub(super) key: Option<&'a [u8]>,
+    pub(super) value: Option<&'a [u8]>,
+    pub(super) headers: &'a [RecordHeader],
+}
+
+/// Appends a human-readable line: position, time, key and value.
+pub(super) fn write_line(out: &mut Vec<u8>, record: &Shown<'_>) {
+    write_clean(out, record.topic.as_bytes());
+    // Writing to a Vec cannot fail.
+    let _ = match Timestamp::from_millisecond(record.timestamp) {
+        Ok(time) => write!(out, "/{}@{}  {time:.3}", record.partition, record.offset),
+        Err(_) => write!(out, "/{}@{}  -", record.partition, record.offset),
     };
-    let (key, value) = (part(&record.key), part(&record.value));
-    format!("{}/{partition}@{}  {time}  {key}  {value}\n", clean(topic), record.offset)
+
+    for part in [record.key, record.value] {
+        out.extend_from_slice(b"  ");
+        write_clean(out, part.unwrap_or(b"null"));
+    }
+    out.push(b'\n');
 }
 
-fn time(millis: i64) -> String {
-    Timestamp::from_millisecond(millis).map_or_else(|_| "-".to_owned(), |time| format!("{time:.3}"))
+/// Appends bytes as [`clean`] text. Printable ASCII, which is most of a record, is only copied.
+fn write_clean(out: &mut Vec<u8>, mut bytes: &[u8]) {
+    loop {
+        let (plain, rest) = bytes.split_at(printable_ascii_len(bytes));
+        out.extend_from_slice(plain);
+        if rest.is_empty() {
+            return;
+        }
+
+        let other;
+        (other, bytes) = rest.split_at(rest.iter().position(u8::is_ascii_graphic).unwrap_or(rest.len()));
+        out.extend_from_slice(clean(&String::from_utf8_lossy(other)).as_bytes());
+    }
 }
 
-/// The whole record as JSON. Bytes that are not UTF-8 are in Base64.
-pub(super) fn json(topic: &str, partition: i32, record: &Record) -> Json {
-    let headers = record
-        .headers
-        .iter()
-        .map(|header| json!({ "name": String::from_utf8_lossy(&header.key), "value": part(header.value.as_ref()) }));
-    json!({
-        "topic": topic, "partition": partition, "offset": record.offset, "timestamp": record.timestamp,
-        "key": part(record.key.as_ref()), "value": part(record.value.as_ref()), "headers": headers.collect::<Vec<_>>(),
-    })
+#[derive(Serialize)]
+struct JsonRecord<'a> {
+    topic: &'a str,
+    partition: i32,
+    offset: i64,
+    timestamp: i64,
+    key: Option<JsonBytes<'a>>,
+    value: Option<JsonBytes<'a>>,
+    headers: Vec<JsonHeader<'a>>,
 }
 
-fn part(bytes: Option<&Bytes>) -> Json {
-    let Some(bytes) = bytes else { return Json::Null };
-    match std::str::from_utf8(bytes) {
-        Ok(text) => json!(text),
-        Err(_) => json!({ "base64": BASE64_STANDARD.encode(bytes) }),
+#[derive(Serialize)]
+struct JsonHeader<'a> {
+    name: Cow<'a, str>,
+    value: Option<JsonBytes<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum JsonBytes<'a> {
+    Text(&'a str),
+    Binary { base64: String },
+}
+
+impl<'a> JsonBytes<'a> {
+    fn of(bytes: &'a [u8]) -> Self {
+        std::str::from_utf8(bytes).map_or_else(|_| Self::Binary { base64: BASE64_STANDARD.encode(bytes) }, Self::Text)
+    }
+}
+
+/// The whole record, to be serialized as JSON. Bytes that are not UTF-8 are in Base64.
+pub(super) fn json<'a>(record: &Shown<'a>) -> impl Serialize + use<'a> {
+    let Shown { topic, partition, offset, timestamp, key, value, headers } = *record;
+    let header = |header: &'a RecordHeader| JsonHeader {
+        name: String::from_utf8_lossy(&header.key),
+        value: header.value.as_deref().map(JsonBytes::of),
+    };
+
+    JsonRecord {
+        topic,
+        partition,
+        offset,
+        timestamp,
+        key: key.map(JsonBytes::of),
+        value: value.map(JsonBytes::of),
+        headers: headers.iter().map(header).collect(),
     }
 }
 
@@ -182,36 +240,27 @@ impl FromStr for Template {
 
 impl Template {
     /// Writes a record, with the key and value as raw bytes.
-    pub(super) fn write(&self, out: &mut Vec<u8>, topic: &str, partition: i32, record: &Record) {
-        let mut text = String::new();
+    pub(super) fn write(&self, out: &mut Vec<u8>, record: &Shown<'_>) {
         for piece in &self.0 {
-            text.clear();
-            // Writing to a String cannot fail.
+            // Writing to a Vec cannot fail.
             let _ = match piece {
-                Piece::Text(plain) => write!(text, "{plain}"),
-                Piece::Topic => write!(text, "{topic}"),
-                Piece::Partition => write!(text, "{partition}"),
-                Piece::Offset => write!(text, "{}", record.offset),
-                Piece::Time => write!(text, "{}", record.timestamp),
-                Piece::Key => {
-                    out.extend(record.key.iter().flatten());
-                    Ok(())
-                }
-                Piece::Value => {
-                    out.extend(record.value.iter().flatten());
-                    Ok(())
-                }
+                Piece::Text(plain) => out.write_all(plain.as_bytes()),
+                Piece::Topic => out.write_all(record.topic.as_bytes()),
+                Piece::Partition => write!(out, "{}", record.partition),
+                Piece::Offset => write!(out, "{}", record.offset),
+                Piece::Time => write!(out, "{}", record.timestamp),
+                Piece::Key => out.write_all(record.key.unwrap_or_default()),
+                Piece::Value => out.write_all(record.value.unwrap_or_default()),
                 Piece::Headers => {
                     for (place, header) in record.headers.iter().enumerate() {
                         out.extend_from_slice(if place == 0 { b"" } else { b"," });
                         out.extend_from_slice(&header.key);
                         out.push(b'=');
-                        out.extend(header.value.iter().flatten());
+                        out.extend_from_slice(header.value.as_deref().unwrap_or_default());
                     }
                     Ok(())
                 }
             };
-            out.extend_from_slice(text.as_bytes());
         }
     }
 }
@@ -219,21 +268,40 @@ impl Template {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_kafka_wire::records::RecordHeader;
+    use bytes::Bytes;
 
-    fn record() -> Record {
-        Record {
+    static HEADERS: [RecordHeader; 1] = [RecordHeader { key: Bytes::from_static(b"h"), value: None }];
+
+    fn record() -> Shown<'static> {
+        Shown {
+            topic: "t",
+            partition: 3,
             offset: 7,
             timestamp: 1_797_915_672_393,
-            key: Some(Bytes::from_static(b"k\xff")),
-            value: Some(Bytes::from_static(b"a\nb")),
-            headers: vec![RecordHeader { key: Bytes::from_static(b"h"), value: None }],
+            key: Some(b"k\xff"),
+            value: Some(b"a\nb"),
+            headers: &HEADERS,
+        }
+    }
+
+    #[test]
+    fn bytes_are_cleaned_in_runs_as_they_are_as_a_whole() {
+        let printable: Vec<u8> = (b' '..=b'~').collect();
+        let pieces: [&[u8]; 7] = [b"", &printable, b" ", b"\x1b\x7f", "é\u{202e}".as_bytes(), b"\xe2\x80", b"\xae"];
+
+        for first in pieces {
+            for second in pieces {
+                let bytes = [first, second, first].concat();
+                let mut out = Vec::new();
+                write_clean(&mut out, &bytes);
+                assert_eq!(out, clean(&String::from_utf8_lossy(&bytes)).as_bytes(), "{bytes:?}");
+            }
         }
     }
 
     #[test]
     fn a_line_of_json_is_read_back_as_the_same_record() {
-        let line = json("t", 3, &record()).to_string();
+        let line = serde_json::to_string(&json(&record())).unwrap();
         let read = parse(&line, true).unwrap();
         let headers = vec![(b"h".to_vec(), None)];
         let wanted = Written {
@@ -262,7 +330,7 @@ mod tests {
     fn a_template_gives_bytes_as_they_are() {
         let template: Template = "%t/%p@%o %d %k=%v [%h] 100%%\\n".parse().unwrap();
         let mut out = Vec::new();
-        template.write(&mut out, "t", 3, &record());
+        template.write(&mut out, &record());
         assert_eq!(out, b"t/3@7 1797915672393 k\xff=a\nb [h=] 100%\n");
         assert!("%x".parse::<Template>().unwrap_err().contains("%v"));
         assert!("50%".parse::<Template>().is_err());
@@ -270,6 +338,8 @@ mod tests {
 
     #[test]
     fn the_readable_format_has_one_line_per_record() {
-        assert_eq!(line("t", 3, &record()), "t/3@7  2026-12-22T05:01:12.393Z  k\u{fffd}  a\\nb\n");
+        let mut out = Vec::new();
+        write_line(&mut out, &record());
+        assert_eq!(String::from_utf8(out).unwrap(), "t/3@7  2026-12-22T05:01:12.393Z  k\u{fffd}  a\\nb\n");
     }
 }

@@ -6,6 +6,7 @@ mod filter;
 mod format;
 mod position;
 mod produce;
+mod schemas;
 
 pub(super) use consume::{ConsumeArgs, run as consume};
 pub(super) use position::{Position, partitions, positions};

@@ -17,10 +17,20 @@ pub(super) use rest::{Rest, RestFailure};
 pub(super) use target::Target;
 
 use super::CliError;
+use tokio::runtime::Builder;
 
 /// Runs an asynchronous command.
 pub(super) fn block_on<T>(work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    run_on(&mut Builder::new_current_thread(), work)
+}
+
+/// Runs an asynchronous command that blocks at times. Another thread serves its connections meanwhile.
+pub(super) fn block_on_with_worker<T>(work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
+    run_on(Builder::new_multi_thread().worker_threads(1), work)
+}
+
+fn run_on<T>(builder: &mut Builder, work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
+    let runtime = builder.enable_all().build();
     let runtime =
         runtime.map_err(|cause| CliError::environment(format!("the runtime could not be started: {cause}")))?;
     let outcome = runtime.block_on(work);

@@ -3,6 +3,7 @@
 use super::Target;
 use crate::cli::CliError;
 use levada_env::time::{self, Duration, Instant};
+use levada_registry_client::{Request, Route};
 use levada_rest::v1::ADVICE_HEADER;
 use levada_tls::distrustful_client_config;
 use reqwest::{
@@ -158,6 +159,21 @@ impl Rest {
         self.send(Method::GET, path, &[], None).await?.text().await.map_err(|cause| self.unreachable(&cause))
     }
 
+    /// The address of a route of the node's schema registry.
+    pub(in crate::cli) fn registry_url(&self, route: Route<'_>, query: &[(&str, &str)]) -> Url {
+        let mut base = self.base.clone();
+        if let Ok(mut segments) = base.path_segments_mut() {
+            segments.pop_if_empty().push("registry");
+        }
+        Request::new(&base, route, query).url
+    }
+
+    /// `GET` of an address from [`Self::registry_url`].
+    pub(in crate::cli) async fn get_url(&self, url: Url) -> Result<Json> {
+        let response = self.send_to(Method::GET, url, None).await?;
+        self.json(response).await
+    }
+
     /// `PUT` with a body or without one.
     pub(in crate::cli) async fn put(&self, path: &[&str], body: Option<&Json>) -> Result<Json> {
         self.call(Method::PUT, path, &[], body).await
@@ -234,6 +250,10 @@ impl Rest {
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
         }
+        self.send_to(method, url, body).await
+    }
+
+    async fn send_to(&self, method: Method, url: Url, body: Option<&Json>) -> Result<Response> {
         let mut request = self.client.request(method, url);
         if let Some(timeout) = self.timeout {
             request = request.timeout(timeout);

@@ -122,8 +122,9 @@ impl DeadLetterQueues {
         let each = |record| found.replace(record).is_none();
         self.cluster.read_span(&queue.into(), Span { partition, from: offset, to: offset + 1 }, None, each).await?;
 
-        let format = Format::parse("", false, self.schemas.as_ref())?;
-        Contents::new(&format, &format, queue, &found.ok_or_else(missing)?).corrected_value(edited)
+        let format = Format::auto(false, self.schemas.as_ref());
+        let decoder = format.decoder(queue);
+        Contents::new(&decoder, &decoder, &found.ok_or_else(missing)?).corrected_value(edited)
     }
 
     /// Reads a page of a queue. A queue whose topic does not exist is empty.
@@ -145,7 +146,7 @@ impl DeadLetterQueues {
         let id = self.cluster.topic_id(queue).await?;
         let log = self.marks.lock_current().await?;
         let topic: Arc<str> = queue.into();
-        let format = Format::parse("", false, self.schemas.as_ref())?;
+        let format = Format::auto(false, self.schemas.as_ref());
         let until = Instant::now() + SCAN_TIMEOUT;
         let mut found: Vec<VecDeque<DeadLetter>> = Vec::new();
         let mut next = Vec::new();

@@ -2,7 +2,7 @@
 
 use crate::admin::{
     AdminError, Format, Part,
-    records::{Content, Contents, FoundHeader, NewRecord},
+    records::{Contents, FoundHeader, NewRecord},
 };
 use levada_kafka_wire::records::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
@@ -126,11 +126,12 @@ pub(super) fn shown(
     sent: bool,
     max_chars: usize,
 ) -> DeadLetter {
-    let contents = Contents::new(format, format, topic, record);
+    let decoder = format.decoder(topic);
+    let contents = Contents::new(&decoder, &decoder, record);
     let Failure { id, exception, stage, message } = failure(record);
     let header = |header: &RecordHeader| FoundHeader {
         name: String::from_utf8_lossy(&header.key).into_owned(),
-        value: header.value.as_ref().map(|bytes| Content::new(format, topic, bytes).decoded_part(max_chars)),
+        value: header.value.as_ref().map(|bytes| decoder.content(bytes).decoded_part(max_chars)),
     };
     DeadLetter {
         partition,

@@ -268,7 +268,7 @@ impl Resender {
     async fn run_round(&self, queue: Queue<'_>, spans: Vec<Span>, request: &ResendRequest, job: &Job) -> Result<()> {
         let mut superseded = Superseded::default();
         if !request.include_superseded && !job.is_stopped() {
-            let format = Format::parse("", false, self.schemas.as_ref())?;
+            let format = Format::auto(false, self.schemas.as_ref());
             superseded = Superseded::watch(&self.cluster, &self.internal, format, queue.name, &spans, request).await?;
         }
         for mut span in spans {
@@ -309,7 +309,7 @@ impl Resender {
     ) -> Result<(Vec<Outgoing>, i64)> {
         let log = self.marks.lock_current().await?;
         let max_records = request.rate.map_or(BATCH, |rate| usize::try_from(rate).unwrap_or(BATCH).clamp(1, BATCH));
-        let format = Format::parse("", false, self.schemas.as_ref())?;
+        let format = Format::auto(false, self.schemas.as_ref());
         let (mut letters, mut bytes) = (Vec::new(), 0);
         let each = |record: Record| {
             if !request.selects(&record) {

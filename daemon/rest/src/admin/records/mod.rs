@@ -1,24 +1,19 @@
 //! Browses a topic's records: pages from either end, an offset or a time, resumable searches, and producing records.
 
-mod content;
-mod correction;
+mod contents;
 mod count;
-mod json_reader;
+mod filter;
 mod page;
-mod part;
 mod produce;
 mod query;
-mod readable;
 mod span;
 mod unsent;
 
-pub(super) use content::{Content, Contents};
+pub(super) use contents::Contents;
 pub(super) use count::Range;
 pub(crate) use count::{Countable, RecordCounter};
-pub use json_reader::JsonReader;
-pub(crate) use page::{FoundHeader, RecordReader};
-pub use page::{FoundRecord, Page};
-pub use part::{Format, Part};
+pub use filter::RecordFilter;
+pub(crate) use page::{FoundHeader, Page, RecordReader};
 pub(super) use produce::send;
 pub(crate) use produce::{NewRecord, RecordWriter, Written};
 pub(crate) use query::{Cursor, Query, Start};

@@ -4,8 +4,7 @@
 //! stops after [`SCAN_TIMEOUT`], reports its progress, and returns a cursor from which to resume.
 
 use super::{
-    content::{Content, Contents},
-    part::{Part, contains},
+    contents::Contents,
     query::{Cursor, Query, Start},
     span::Span,
 };
@@ -14,9 +13,11 @@ use levada_client::{
     PartitionReader, ReaderOptions,
     admin::{EARLIEST, LATEST},
 };
-use levada_converters::BuiltinRegistry;
+use levada_converters::{
+    BuiltinRegistry,
+    display::{Content, Decoder, Part, Selection, contains},
+};
 use levada_env::{Instant, time::Duration};
-use levada_expressions::{Condition, ExpressionError, RecordView};
 use levada_kafka_wire::records::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, sync::Arc};
@@ -37,7 +38,7 @@ const MAX_TOTAL_CHARS: usize = 32 * 1024 * 1024;
 /// A record, decoded for display.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct FoundRecord {
+pub(crate) struct FoundRecord {
     /// Partition.
     pub partition: i32,
     /// Offset.
@@ -68,7 +69,7 @@ pub struct FoundHeader {
 /// The progress of a page read or search.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct LookedAt {
+pub(crate) struct LookedAt {
     /// Records read for this page.
     pub records: u64,
     /// Offsets that are left in this direction.
@@ -84,7 +85,7 @@ pub struct LookedAt {
 /// A page of records.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Page {
+pub(crate) struct Page {
     /// Topic.
     pub topic: String,
     /// The records: newest first when paging backward, otherwise oldest first.
@@ -145,7 +146,7 @@ impl RecordReader {
 
     /// Selects how keys or values are decoded: by detection (`auto` or empty), or by the named converter.
     pub(crate) fn format(&self, name: &str, is_key: bool) -> Result<Format> {
-        Format::parse(name, is_key, self.schemas.as_ref())
+        Format::parse(name, is_key, self.schemas.as_ref()).map_err(|error| AdminError::invalid(error.to_string()))
     }
 
     /// Whether `topic` holds the worker's source offsets or statuses.
@@ -190,14 +191,15 @@ impl RecordReader {
             Start::Cursor(cursor) => cursor.back,
             _ => false,
         };
-        let filter = Filter::new(topic, query, lanes.len());
+        let header_format = Format::default();
+        let mut filter = Filter::new(topic, query, &header_format, lanes.len());
         let until = Instant::now() + SCAN_TIMEOUT;
         let mut progress = LookedAt::default();
         while let Some(lane) = next_lane(&mut lanes, back, query.limit, until) {
             if back {
-                self.step_back(&name, lane, query.limit, &filter, &mut progress).await?;
+                self.step_back(&name, lane, query.limit, &mut filter, &mut progress).await?;
             } else {
-                self.step_forward(&name, lane, query.limit, &filter, &mut progress).await?;
+                self.step_forward(&name, lane, query.limit, &mut filter, &mut progress).await?;
             }
         }
         Ok(Page { offline_partitions, ..page(topic, lanes, back, query.limit, progress) })
@@ -267,10 +269,11 @@ impl RecordReader {
         topic: &Arc<str>,
         lane: &mut Lane,
         limit: usize,
-        filter: &Filter<'_>,
+        filter: &mut Filter<'_>,
         progress: &mut LookedAt,
     ) -> Result<()> {
         let span = Span { partition: lane.partition, from: lane.at, to: lane.end };
+        let read_committed = filter.query.read_committed;
         let found = &mut lane.found;
         let each = |record: Record| {
             progress.records += 1;
@@ -278,10 +281,8 @@ impl RecordReader {
             found.extend(filter.take(lane.partition, &record, progress));
             found.len() < limit
         };
-        lane.at = self
-            .cluster
-            .read_span_isolated(topic, span, filter.query.read_committed, Some(Instant::now() + TURN), each)
-            .await?;
+        lane.at =
+            self.cluster.read_span_isolated(topic, span, read_committed, Some(Instant::now() + TURN), each).await?;
         Ok(())
     }
 
@@ -290,11 +291,12 @@ impl RecordReader {
         topic: &Arc<str>,
         lane: &mut Lane,
         limit: usize,
-        filter: &Filter<'_>,
+        filter: &mut Filter<'_>,
         progress: &mut LookedAt,
     ) -> Result<()> {
         let from = lane.at.saturating_sub(lane.step).max(lane.start);
         let span = Span { partition: lane.partition, from, to: lane.at };
+        let read_committed = filter.query.read_committed;
         let capacity = limit - lane.found.len();
         let (mut window, mut oldest) = (VecDeque::new(), None);
         let each = |record: Record| {
@@ -308,7 +310,7 @@ impl RecordReader {
             true
         };
         let began = Instant::now();
-        self.cluster.read_span_isolated(topic, span, filter.query.read_committed, None, each).await?;
+        self.cluster.read_span_isolated(topic, span, read_committed, None, each).await?;
         progress.timestamp = oldest.or(progress.timestamp);
         lane.found.extend(window.into_iter().rev());
         lane.at = from;
@@ -371,21 +373,31 @@ struct Filter<'a> {
     search: Option<Vec<u8>>,
     /// Maximum characters of a key or value.
     max_chars: usize,
-    header_format: Format,
+    keys: Decoder<'a>,
+    values: Decoder<'a>,
+    headers: Decoder<'a>,
 }
 
 impl<'a> Filter<'a> {
-    fn new(topic: &'a str, query: &'a Query, partitions: usize) -> Self {
+    fn new(topic: &'a str, query: &'a Query, header_format: &'a Format, partitions: usize) -> Self {
         let search = query.search.as_ref().filter(|text| !text.is_empty());
         let search = search.map(|text| text.to_ascii_lowercase().into_bytes());
         // Each partition may hold a full page before the merge.
         let max_chars = query.max_chars.min(MAX_TOTAL_CHARS / (query.limit * partitions).max(1));
-        Self { topic, query, search, max_chars, header_format: Format::default() }
+        Self {
+            topic,
+            query,
+            search,
+            max_chars,
+            keys: query.key_format.decoder(topic),
+            values: query.value_format.decoder(topic),
+            headers: header_format.decoder(topic),
+        }
     }
 
-    fn take(&self, partition: i32, record: &Record, progress: &mut LookedAt) -> Option<FoundRecord> {
+    fn take(&mut self, partition: i32, record: &Record, progress: &mut LookedAt) -> Option<FoundRecord> {
         let query = self.query;
-        let contents = Contents::new(&query.key_format, &query.value_format, self.topic, record);
+        let contents = Contents::new(&self.keys, &self.values, record);
 
         if query.key.as_ref().is_some_and(|wanted| !contents.key.as_ref().is_some_and(|key| key.is_key(wanted))) {
             return None;
@@ -394,8 +406,10 @@ impl<'a> Filter<'a> {
             return None;
         }
 
-        let evaluate = |condition| self.evaluate(condition, partition, record, &contents);
-        match query.filter.as_ref().map_or(Ok(true), evaluate) {
+        let key = |selection: &Selection| contents.key.as_ref().map(|key| key.operand(selection));
+        let value = |selection: &Selection| contents.value.as_ref().map(|value| value.operand(selection));
+        match query.filter.as_ref().map_or(Ok(true), |filter| filter.matches(self.topic, partition, record, key, value))
+        {
             Ok(matches) => matches.then(|| self.shown(partition, record, &contents)),
             // A tombstone has no fields, which is not worth a warning.
             Err(_) if record.value.is_none() => None,
@@ -407,37 +421,13 @@ impl<'a> Filter<'a> {
         }
     }
 
-    fn evaluate(
-        &self,
-        condition: &Condition,
-        partition: i32,
-        record: &Record,
-        contents: &Contents<'_>,
-    ) -> Result<bool, ExpressionError> {
-        let header = |header: &RecordHeader| {
-            let value = header.value.as_deref().map(String::from_utf8_lossy);
-            (String::from_utf8_lossy(&header.key).into_owned(), serde_json::Value::from(value))
-        };
-        let key = contents.key.as_ref().map(Content::operand).unwrap_or_default();
-        let value = contents.value.as_ref().map(Content::operand).unwrap_or_default();
-
-        condition.matches(&RecordView {
-            topic: self.topic,
-            partition: Some(partition),
-            timestamp: Some(record.timestamp).filter(|millis| *millis >= 0),
-            key: &key,
-            value: &value,
-            headers: &record.headers.iter().map(header).collect::<Vec<_>>(),
-        })
-    }
-
-    fn shown(&self, partition: i32, record: &Record, contents: &Contents<'_>) -> FoundRecord {
-        let Self { topic, query, max_chars, .. } = *self;
+    fn shown(&self, partition: i32, record: &Record, contents: &Contents<'_, '_>) -> FoundRecord {
+        let Self { query, max_chars, .. } = *self;
         let header = |header: &RecordHeader| FoundHeader {
             name: String::from_utf8_lossy(&header.key).into_owned(),
-            value: self.header_format.read(topic, header.value.as_ref(), max_chars),
+            value: header.value.as_ref().map(|bytes| self.headers.content(bytes).part(max_chars)),
         };
-        let read = |content: &Content<'_>| {
+        let read = |content: &Content<'_, '_>| {
             if query.decode { content.decoded_part(max_chars) } else { content.part(max_chars) }
         };
 
@@ -453,7 +443,7 @@ impl<'a> Filter<'a> {
     }
 }
 
-fn is_found(record: &Record, contents: &Contents<'_>, wanted: &[u8]) -> bool {
+fn is_found(record: &Record, contents: &Contents<'_, '_>, wanted: &[u8]) -> bool {
     let is_in_header = |header: &RecordHeader| {
         contains(&header.key, wanted) || header.value.as_ref().is_some_and(|value| contains(value, wanted))
     };

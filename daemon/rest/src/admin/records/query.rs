@@ -1,9 +1,8 @@
 //! The parameters of a request for a page of records.
 
-use super::part::Format;
-use crate::admin::AdminError;
+use super::filter::RecordFilter;
+use crate::admin::{AdminError, Format};
 use levada_env::time::Duration;
-use levada_expressions::Condition;
 use std::fmt;
 
 /// Where a page starts, and its direction.
@@ -45,10 +44,10 @@ pub(crate) struct Query {
     /// Only records with this text in key, value or a header, whatever the case.
     pub search: Option<String>,
     /// Only records for which this is true.
-    pub filter: Option<Condition>,
+    pub filter: Option<RecordFilter>,
     /// Whether to omit records of aborted transactions, and to end at the first open one.
     pub read_committed: bool,
-    /// Whether to fill [`super::Part::decoded`].
+    /// Whether to fill [`crate::admin::Part::decoded`].
     pub decode: bool,
     /// How keys are read.
     pub key_format: Format,

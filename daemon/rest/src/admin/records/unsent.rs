@@ -123,12 +123,13 @@ fn is_zero(value: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::JsonReader, *};
+    use super::*;
+    use crate::admin::Format;
     use serde_json::json;
 
     fn typed(fields: Json, payload: Json) -> Value {
         let envelope = json!({ "schema": { "type": "struct", "fields": fields }, "payload": payload });
-        JsonReader::default().typed(&envelope.to_string().into()).unwrap().value
+        Format::default().decoder("t").content(&envelope.to_string().into()).typed_value().unwrap().clone()
     }
 
     fn unsent(connector: &str, op: &str, side: &str, row: Json) -> Vec<String> {

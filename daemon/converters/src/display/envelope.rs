@@ -1,46 +1,13 @@
-//! Reads JSON records, with or without JsonConverter's envelope `{"schema", "payload"}`.
+//! Recognizes JsonConverter's envelope `{"schema", "payload"}`.
 
-use super::readable::readable;
-use bytes::Bytes;
-use levada_converters::{Converter, JsonConverter, SchemaAndValue};
+use crate::JsonConverter;
 use serde_json::Value as Json;
-
-/// Reads JSON into its readable form. It parses each schema only once.
-#[derive(Debug)]
-pub struct JsonReader {
-    envelopes: JsonConverter,
-}
-
-impl Default for JsonReader {
-    fn default() -> Self {
-        Self { envelopes: json_converter(true) }
-    }
-}
 
 /// A converter that shows a stored null as null, and not as its field's default.
 pub(super) fn json_converter(has_schemas: bool) -> JsonConverter {
     let settings = [("schemas.enable", has_schemas), ("replace.null.with.default", false)];
     let config = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect();
     JsonConverter::from_config(&config).expect("both keys have valid values")
-}
-
-impl JsonReader {
-    /// The payload of an envelope, with decimals as numbers and times in ISO 8601, or any other JSON unchanged. `None` if the
-    /// bytes are not valid JSON.
-    pub fn read(&self, bytes: &Bytes) -> Option<Json> {
-        match self.typed(bytes) {
-            Some(read) => Some(readable(&read.value, read.schema.as_deref())),
-            None => bare_payload(bytes).or_else(|| serde_json::from_slice(bytes).ok()),
-        }
-    }
-
-    /// The value of an envelope that has a schema, and whose payload fits it.
-    pub(super) fn typed(&self, bytes: &Bytes) -> Option<SchemaAndValue> {
-        if !may_be_envelope(bytes) {
-            return None;
-        }
-        self.envelopes.to_connect("", Some(bytes.clone())).ok().filter(|read| read.schema.is_some())
-    }
 }
 
 /// The payload of an envelope as it is stored.
@@ -54,7 +21,7 @@ pub(super) fn bare_payload(bytes: &[u8]) -> Option<Json> {
     if has_schema && members.len() == 2 { members.remove("payload") } else { None }
 }
 
-fn may_be_envelope(bytes: &[u8]) -> bool {
+pub(super) fn may_be_envelope(bytes: &[u8]) -> bool {
     let members = bytes.trim_ascii_start().strip_prefix(b"{").unwrap_or_default().trim_ascii_start();
     members.starts_with(b"\"schema\"") || members.starts_with(b"\"payload\"")
 }
@@ -62,10 +29,11 @@ fn may_be_envelope(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::display::{Format, Selection};
     use serde_json::json;
 
     fn read(json: &Json) -> Option<Json> {
-        JsonReader::default().read(&json.to_string().into())
+        Format::default().decoder("t").content(&json.to_string().into()).json(&Selection::All)
     }
 
     #[test]

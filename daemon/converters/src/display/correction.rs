@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// Why JSON does not fit a schema.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path} {problem}")]
-pub(super) struct Misfit {
+pub struct Misfit {
     path: String,
     problem: String,
 }
@@ -186,7 +186,8 @@ fn expected(schema: &Schema) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::JsonReader, *};
+    use super::*;
+    use crate::display::Format;
     use serde_json::json;
 
     const ROW: &str =
@@ -202,7 +203,7 @@ mod tests {
         ]);
         let payload = json!({ "total": "AQ==", "day": 0, "at": 0, "tags": {} });
         let envelope = json!({ "schema": { "type": "struct", "fields": fields }, "payload": payload });
-        let original = JsonReader::default().typed(&envelope.to_string().into()).unwrap();
+        let original = Format::default().decoder("t").open_envelope(&envelope.to_string().into()).unwrap().read;
 
         let schema = original.schema.unwrap();
         let value = corrected(&serde_json::from_str(text).unwrap(), &schema, Some(&original.value), "value");

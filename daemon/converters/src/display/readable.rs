@@ -2,11 +2,14 @@
 //!
 //! The screen, a search, a filter and an export all use it. `correction` reads it back.
 
+use super::selection::Selection;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use levada_connector_api::{Schema, SchemaType, Value, logical};
 use levada_formats::time_type::{Encoding, TimeType};
 use levada_java_compat::{calendar, decimal};
-use serde_json::{Map, Value as Json};
+use serde::{Serialize, Serializer};
+use serde_json::Value as Json;
+use std::collections::HashMap;
 
 /// Decimals with more bytes or a larger scale stay encoded, because converting them takes quadratic time (invariant 9).
 pub(super) const MAX_DECIMAL_SIZE: usize = 1000;
@@ -66,40 +69,85 @@ impl Meaning {
     }
 }
 
-/// Recurses no deeper than the converter that has read the value.
+/// The selected members of a value, which serialize as their readable form. That recurses no deeper than the converter that
+/// has read the value.
+#[derive(Clone, Copy)]
+pub(super) struct Readable<'a> {
+    pub value: &'a Value,
+    pub schema: Option<&'a Schema>,
+    pub selection: &'a Selection,
+}
+
+/// The whole readable form as a tree.
 pub(super) fn readable(value: &Value, schema: Option<&Schema>) -> Json {
-    if let Some(json) = schema.and_then(Meaning::of).and_then(|meaning| meaning.readable(value)) {
-        return json;
+    Readable::whole(value, schema).to_json()
+}
+
+impl<'a> Readable<'a> {
+    pub(super) fn whole(value: &'a Value, schema: Option<&'a Schema>) -> Self {
+        Self { value, schema, selection: &Selection::All }
     }
 
-    let element = schema.and_then(|schema| schema.value_schema.as_deref());
-    match value {
-        Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
-        Value::Array(items) => items.iter().map(|item| readable(item, element)).collect(),
-        Value::Map(entries) => map(entries, schema.and_then(|schema| schema.key_schema.as_deref()), element),
-        Value::Struct(row) => {
-            let mut members = Map::with_capacity(row.values.len());
-            for (field, value) in row.schema.fields.iter().zip(&row.values) {
-                members.insert(field.name.clone(), readable(value, Some(&field.schema)));
-            }
-            Json::Object(members)
+    pub(super) fn to_text(self) -> String {
+        serde_json::to_string(&self).expect("all names are strings")
+    }
+
+    pub(super) fn to_json(self) -> Json {
+        serde_json::to_value(self).expect("all names are strings")
+    }
+
+    /// A member of an object, if it is selected.
+    fn member(self, name: &'a str, value: &'a Value, schema: Option<&'a Schema>) -> Option<(&'a str, Self)> {
+        Some((name, Self { value, schema, selection: self.selection.member(name)? }))
+    }
+
+    /// An object if the keys are strings, and otherwise a list of pairs, as JsonConverter writes it.
+    fn map<S: Serializer>(self, entries: &'a [(Value, Value)], serializer: S) -> Result<S::Ok, S::Error> {
+        let keys = self.schema.and_then(|schema| schema.key_schema.as_deref());
+        let values = self.schema.and_then(|schema| schema.value_schema.as_deref());
+        let members = || {
+            entries.iter().filter_map(|(key, value)| match key {
+                Value::String(name) => Some((name.as_str(), value)),
+                _ => None,
+            })
+        };
+
+        if keys.is_some_and(|keys| keys.kind != SchemaType::String) || members().count() < entries.len() {
+            let pairs = entries.iter().map(|(key, value)| [Self::whole(key, keys), Self::whole(value, values)]);
+            return serializer.collect_seq(pairs);
         }
-        scalar => scalar.into(),
+
+        // A repeated name keeps its first position and its last value.
+        let mut last: HashMap<&str, &Value> = members().collect();
+        serializer.collect_map(members().filter_map(|(name, _)| self.member(name, last.remove(name)?, values)))
     }
 }
 
-/// An object if the keys are strings, and otherwise a list of pairs, as JsonConverter writes it.
-fn map(entries: &[(Value, Value)], keys: Option<&Schema>, values: Option<&Schema>) -> Json {
-    let member = |(key, value): &(Value, Value)| match key {
-        Value::String(name) => Some((name.as_str().to_owned(), readable(value, values))),
-        _ => None,
-    };
+impl Serialize for Readable<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if let Some(json) = self.schema.and_then(Meaning::of).and_then(|meaning| meaning.readable(self.value)) {
+            return json.serialize(serializer);
+        }
 
-    let is_string = |(key, _): &(Value, Value)| matches!(key, Value::String(_));
-    if keys.is_none_or(|keys| keys.kind == SchemaType::String) && entries.iter().all(is_string) {
-        return Json::Object(entries.iter().filter_map(member).collect());
+        match self.value {
+            Value::Int32(number) => serializer.serialize_i32(*number),
+            Value::Int64(number) => serializer.serialize_i64(*number),
+            Value::String(text) => serializer.serialize_str(text),
+            Value::Bytes(bytes) => serializer.serialize_str(&STANDARD.encode(bytes)),
+            Value::Array(items) => {
+                let element = self.schema.and_then(|schema| schema.value_schema.as_deref());
+                serializer.collect_seq(items.iter().map(|item| Self::whole(item, element)))
+            }
+            Value::Map(entries) => self.map(entries, serializer),
+            Value::Struct(row) => {
+                let fields = row.schema.fields.iter().zip(&row.values);
+                serializer.collect_map(
+                    fields.filter_map(|(field, value)| self.member(&field.name, value, Some(&field.schema))),
+                )
+            }
+            scalar => Json::from(scalar).serialize(serializer),
+        }
     }
-    entries.iter().map(|(key, value)| Json::Array(vec![readable(key, keys), readable(value, values)])).collect()
 }
 
 fn integer(value: &Value) -> Option<i64> {
@@ -141,17 +189,33 @@ fn timestamp(ticks: i64, digits: usize) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::JsonReader;
+    use super::{Readable, Selection};
+    use crate::display::Format;
+    use levada_connector_api::Value as Connect;
     use serde_json::{Value, json};
 
     fn decoded(schema: Value, payload: Value) -> String {
         let envelope = json!({ "schema": schema, "payload": payload }).to_string();
-        JsonReader::default().read(&envelope.into()).unwrap().to_string()
+        Format::default().decoder("t").content(&envelope.into()).readable_text().unwrap()
     }
 
     fn decimal(scale: &str) -> Value {
         let name = "org.apache.kafka.connect.data.Decimal";
         json!({ "type": "bytes", "optional": true, "name": name, "parameters": { "scale": scale }, "field": "d" })
+    }
+
+    #[test]
+    fn the_text_and_the_tree_agree_on_floats_escapes_and_repeated_names() {
+        let entry = |name: &str, value| (Connect::string(name.to_owned()), value);
+        let value = Connect::Map(vec![
+            entry("a", Connect::Int8(1)),
+            entry("\"", Connect::string("\u{1f}😀")),
+            entry("a", Connect::Array(vec![Connect::Float32(0.1), Connect::Float64(1e7), Connect::Float64(f64::NAN)])),
+        ]);
+
+        let readable = Readable { value: &value, schema: None, selection: &Selection::All };
+        assert_eq!(readable.to_text(), r#"{"a":[0.1,10000000.0,"NaN"],"\"":"\u001f😀"}"#);
+        assert_eq!(readable.to_json().to_string(), readable.to_text());
     }
 
     #[test]
