@@ -3,6 +3,7 @@
 //! The connector, its tasks and its offsets are in `levada_connector_jdbc::query`. When the [`reader`] polls a
 //! table, [`columns`] describes the result, [`mapping`] chooses the schemas, [`fence`] finds the safe upper bound,
 //! [`probe`] looks for a recreated table, [`statement`] builds the SQL, and [`rows`] decodes the output of COPY.
+//! [`idle`] skips all that while the table is unchanged.
 
 mod blocking;
 mod check;
@@ -10,6 +11,7 @@ mod columns;
 mod config;
 mod driver;
 mod fence;
+mod idle;
 mod instant;
 mod mapping;
 mod money;

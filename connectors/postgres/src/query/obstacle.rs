@@ -41,6 +41,11 @@ impl Obstacles {
         new
     }
 
+    /// Makes the next [`Self::check`] run, however recent the last one is.
+    pub(super) fn expire(&mut self) {
+        self.looked = None;
+    }
+
     /// The problems of the job's table or query.
     pub(super) fn diagnostics(&self, job: &Job) -> Vec<Diagnostic> {
         let diagnostic = |text: &String| {

@@ -23,6 +23,8 @@ pub(super) struct TargetProbe<'a> {
     pub columns: &'a [Column],
     pub keys: &'a Keys,
     pub identity_gap: Option<&'static str>,
+    /// Expressions that change with the identity that was read last, and cost far less than reading it.
+    pub identity_signs: Vec<String>,
 }
 
 impl TargetProbe<'_> {
@@ -63,6 +65,7 @@ impl Probe for TargetProbe<'_> {
         match self.sql.row(&action, &identity_query(origin)).await {
             Ok(row) => {
                 let field = |index| row.as_ref().and_then(|row| row.get(index)).unwrap_or_default();
+                self.identity_signs = identity_signs(field(2));
                 Ok(Identity::new(field(0), field(1) == "t"))
             }
             // A PostgreSQL-compatible server may lack these catalogs or functions.
@@ -72,6 +75,7 @@ impl Probe for TargetProbe<'_> {
                     "a TRUNCATE or a restore can go unnoticed, so that new rows count as read, because the server rejects the query \
                      for a table's identity. Grant the user EXECUTE on pg_control_system(), or reset the offsets after such a change",
                 );
+                self.identity_signs = vec![format!("{origin}::regclass")];
                 Ok(Identity::new(&origin.to_string(), false))
             }
             Err(error) => Err(error),
@@ -103,7 +107,6 @@ impl Probe for TargetProbe<'_> {
     }
 
     async fn rows(&mut self, sql: String) -> Result<Vec<Cells>> {
-        let cells = |row: &SimpleQueryRow| (0..row.len()).map(|index| row.get(index).map(Vec::from)).collect();
         Ok(self.sql.rows(&self.target.action(), &sql).await?.iter().map(cells).collect())
     }
 
@@ -111,6 +114,25 @@ impl Probe for TargetProbe<'_> {
         // Data exceptions, errors that functions raise, and a column that was dropped since it was described.
         error.code().is_some_and(|code| code.starts_with("22") || code.starts_with("P0") || code == "42703")
     }
+}
+
+pub(super) fn cells(row: &SimpleQueryRow) -> Cells {
+    (0..row.len()).map(|index| row.get(index).map(Vec::from)).collect()
+}
+
+/// The signs for the last column of [`identity_query`], which has the kind and the OID of each relation.
+///
+/// A relation loses its name when another one replaces it, and a timeline starts only with a restart or a promotion.
+fn identity_signs(relations: &str) -> Vec<String> {
+    let mut signs = vec!["pg_postmaster_start_time()".to_owned(), "pg_is_in_recovery()".to_owned()];
+    for (kind, oid) in relations.split(' ').filter_map(|relation| relation.split_at_checked(1)) {
+        let storage = match kind {
+            "v" => format!("(SELECT sum(xmin::text::int8) FROM pg_rewrite WHERE ev_class = '{oid}')"),
+            _ => format!("pg_relation_filenode('{oid}')"),
+        };
+        signs.push(format!("concat('{oid}'::regclass, ' ', {storage})"));
+    }
+    signs
 }
 
 /// Describes a relation, the relations behind it if it is a view, and their sequences.
@@ -128,7 +150,8 @@ fn identity_query(origin: u32) -> String {
          string_agg(concat(c.oid, ':', CASE WHEN c.relkind IN ('r', 'S') THEN c.relfilenode END), ' ' ORDER BY c.oid), \
          (SELECT system_identifier FROM pg_control_system()), \
          CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END), \
-         bool_or(c.relkind = 'r') AND bool_and(c.relkind IN ('r', 'v', 'm', 'S') AND NOT c.relhassubclass) \
+         bool_or(c.relkind = 'r') AND bool_and(c.relkind IN ('r', 'v', 'm', 'S') AND NOT c.relhassubclass), \
+         string_agg(concat(c.relkind, c.oid), ' ' ORDER BY c.oid) \
          FROM r JOIN pg_class c ON c.oid = r.oid"
     )
 }

@@ -5,6 +5,7 @@ use super::{
     columns::{self, Column},
     config::{Mode, Settings},
     fence::{self, Fence},
+    idle,
     money::{self, Currency},
     obstacle::{self, Obstacles},
     probe::TargetProbe,
@@ -24,7 +25,7 @@ use crate::{
 use levada_connector_api::{Bytes, Diagnostic, ErrorKind, SourceTaskContext};
 use levada_connector_jdbc::{
     kinds::UNMAPPED_COLUMNS,
-    query::{Batch, Delivery, DeliveryError, Job, bounded_problems},
+    query::{Batch, Delivery, DeliveryError, IdleCheck, Job, bounded_problems},
 };
 use std::sync::{Arc, atomic::Ordering, mpsc::SyncSender};
 use tokio::time::Instant;
@@ -34,6 +35,9 @@ struct Running {
     job: Job,
     due: Instant,
     fence: Fence,
+    idle: IdleCheck,
+    /// The signs of the identity that the last survey has read.
+    identity_signs: Vec<String>,
     /// Whether the last query ended before its last row.
     has_more: bool,
     /// The columns that its last query has left out.
@@ -56,6 +60,13 @@ impl Running {
         );
         Some(Diagnostic::note(message).with_kind(UNMAPPED_COLUMNS).with_occurrence(target.to_string()))
     }
+}
+
+/// How a poll has ended.
+enum Poll {
+    /// The target and its problems are unchanged.
+    Skipped,
+    Full,
 }
 
 pub(super) struct Reader {
@@ -93,6 +104,8 @@ impl Reader {
             job,
             due: now,
             fence: Fence::default(),
+            idle: IdleCheck::default(),
+            identity_signs: Vec::new(),
             has_more: false,
             left_out: Vec::new(),
             money_column: None,
@@ -105,9 +118,12 @@ impl Reader {
             tokio::time::sleep_until(due).await;
             let Some(job) = jobs.get_mut(index) else { continue };
             let (probe, problems) = (self.probe.clone(), Arc::clone(&self.problems));
-            let read = stall_probe::watched(&probe, &problems, self.read(index, job)).await;
-            match read {
-                Ok(()) => drop(job.obstacles.set_gone(None)),
+            match stall_probe::watched(&probe, &problems, self.poll(index, job)).await {
+                Ok(Poll::Skipped) => {
+                    job.due = Instant::now() + self.settings.poll_interval;
+                    continue;
+                }
+                Ok(Poll::Full) => drop(job.obstacles.set_gone(None)),
                 Err(Error::Denied(text)) => {
                     if job.obstacles.set_gone(Some(text.clone())) {
                         self.context.warn(&text);
@@ -179,9 +195,24 @@ impl Reader {
         tables::connect(&self.settings).await
     }
 
-    async fn read(&mut self, index: usize, running: &mut Running) -> Result<()> {
-        let mut sql = self.session().await?;
+    async fn poll(&mut self, index: usize, running: &mut Running) -> Result<Poll> {
+        let sql = self.session().await?;
+        if idle::is_idle(&sql, &running.job, &mut running.idle).await? {
+            // No row waits for an earlier bound, which would only delay the next rows.
+            running.fence = Fence::default();
+            self.sql = Some(sql);
+            return Ok(Poll::Skipped);
+        }
 
+        // What this poll reports may stay for long.
+        if running.idle.is_quiet() {
+            running.obstacles.expire();
+        }
+        Box::pin(self.read(sql, index, running)).await?;
+        Ok(Poll::Full)
+    }
+
+    async fn read(&mut self, mut sql: Sql, index: usize, running: &mut Running) -> Result<()> {
         // This precedes all queries of the table, because hidden rows would also make it look recreated.
         let is_checked = match check_policies(&sql, &running.job.target).await {
             Ok(is_checked) => is_checked,
@@ -229,6 +260,9 @@ impl Reader {
             // The rows were still read. A PostgreSQL-compatible server may not support these queries.
             tracing::debug!(%error, "the transactions that delay rows can't be inspected");
         }
+
+        let identity = std::mem::take(&mut running.identity_signs);
+        running.idle.polled(idle::statement(&self.settings, &running.job, &keys, identity));
         self.sql = Some(sql);
         Ok(())
     }
@@ -241,9 +275,13 @@ impl Reader {
         running: &mut Running,
         (columns, keys): (&[Column], &Keys),
     ) -> Result<bool> {
-        let (settings, Running { job, fence, .. }) = (&*self.settings, running);
-        let mut probe = TargetProbe { sql, settings, target: &job.target, columns, keys, identity_gap: None };
+        let (settings, Running { job, fence, identity_signs, .. }) = (&*self.settings, running);
+        let target = &job.target;
+        let mut probe =
+            TargetProbe { sql, settings, target, columns, keys, identity_gap: None, identity_signs: Vec::new() };
         let survey = job.survey(settings, &mut probe).await?;
+        *identity_signs = probe.identity_signs;
+
         let counter = obstacle::restarted(sql, settings, job, keys).await.unwrap_or_else(|error| {
             // The role may lack the permission for the sequence.
             tracing::debug!(%error, "the table's sequence can't be inspected");

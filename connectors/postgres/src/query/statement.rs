@@ -3,7 +3,7 @@
 
 use super::{config::Mode, instant::Instant};
 use crate::net::{identifier, literal};
-use levada_connector_jdbc::query::{self, Position, TimeColumn};
+use levada_connector_jdbc::query::{self, Clauses, Position, TimeColumn};
 
 pub(super) use levada_connector_jdbc::query::{Keys, Upper};
 
@@ -96,7 +96,7 @@ impl<'a> Time<'a> {
 }
 
 /// The `WHERE` and `ORDER BY` clauses for the rows after `position` and up to `upper`.
-pub(super) fn conditions(mode: Mode, time: &Time<'_>, position: Position, upper: Upper) -> String {
+pub(super) fn conditions(mode: Mode, time: &Time<'_>, position: Position, upper: Upper) -> Clauses {
     let incrementing = time.keys.incrementing.as_deref().map(column).unwrap_or_default();
     query::conditions(
         mode,
@@ -105,7 +105,6 @@ pub(super) fn conditions(mode: Mode, time: &Time<'_>, position: Position, upper:
         position,
         upper,
     )
-    .to_string()
 }
 
 #[cfg(test)]
@@ -129,21 +128,21 @@ mod tests {
             Position { timestamp: Some(at("2024-02-29 00:00:00")), incrementing: Some(7), ..Position::default() };
         let upper = Upper::Time(at("2024-03-01 00:00:00"));
         assert_eq!(
-            conditions(Mode::TimestampIncrementing, &time, position, upper),
+            conditions(Mode::TimestampIncrementing, &time, position, upper).to_string(),
             " WHERE _q.\"t0\" < TIMESTAMP '2024-03-01 00:00:00.000000' AND \
              _q.\"t0\" >= TIMESTAMP '2024-02-29 00:00:00.000000' AND \
              (_q.\"t0\" > TIMESTAMP '2024-02-29 00:00:00.000000' OR _q.\"I d\" > 7) ORDER BY _q.\"t0\", _q.\"I d\""
         );
         assert_eq!(
-            conditions(Mode::Incrementing, &time, position, Upper::Id(9)),
+            conditions(Mode::Incrementing, &time, position, Upper::Id(9)).to_string(),
             " WHERE _q.\"I d\" <= 9 AND _q.\"I d\" > 7 ORDER BY _q.\"I d\""
         );
         assert_eq!(
-            conditions(Mode::Incrementing, &time, Position::default(), Upper::Open),
+            conditions(Mode::Incrementing, &time, Position::default(), Upper::Open).to_string(),
             " ORDER BY _q.\"I d\"",
             "rows below zero are rows too"
         );
-        assert_eq!(conditions(Mode::Bulk, &time, Position::default(), Upper::Open), "");
+        assert_eq!(conditions(Mode::Bulk, &time, Position::default(), Upper::Open).to_string(), "");
     }
 
     #[test]

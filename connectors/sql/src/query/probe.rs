@@ -29,6 +29,8 @@ pub(super) struct TargetProbe<'a> {
     pub select: &'a Select<'a>,
     /// Decided by a task's first survey.
     pub innodb_ids: &'a mut Option<InnodbIds>,
+    /// Expressions that change with each result that the identity was made of.
+    pub identity_signs: Vec<String>,
 }
 
 impl Probe for TargetProbe<'_> {
@@ -48,6 +50,7 @@ impl Probe for TargetProbe<'_> {
         }
         // A table has no id of its own, but all DDL changes the schema's version.
         let version = self.run("PRAGMA main.schema_version".to_owned()).await?.first().and_then(|row| row.number(0));
+        self.identity_signs.push("(SELECT schema_version FROM main.pragma_schema_version)".to_owned());
         let inode = self.connection.file.as_ref().and_then(SqliteFile::inode);
         Ok(Identity::new(&format!("{} {}", version.unwrap_or(0), inode.unwrap_or(0)), false))
     }
@@ -84,13 +87,7 @@ impl Probe for TargetProbe<'_> {
     }
 
     async fn rows(&mut self, sql: String) -> Result<Vec<Cells>> {
-        let bytes = |cell: Cell<'_>| match cell {
-            Cell::Null => None,
-            Cell::Integer(number) => Some(number.to_string().into_bytes()),
-            Cell::Real(number) => Some(number.to_string().into_bytes()),
-            Cell::Bytes(bytes) => Some(bytes.to_vec()),
-        };
-        Ok(self.run(sql).await?.iter().map(|row| Cell::all(&row.to_bytes()).map(bytes).collect()).collect())
+        Ok(self.run(sql).await?.iter().map(cells).collect())
     }
 
     fn is_rejection(error: &Error) -> bool {
@@ -99,9 +96,27 @@ impl Probe for TargetProbe<'_> {
     }
 }
 
+pub(super) fn cells(row: &Row) -> Cells {
+    let bytes = |cell: Cell<'_>| match cell {
+        Cell::Null => None,
+        Cell::Integer(number) => Some(number.to_string().into_bytes()),
+        Cell::Real(number) => Some(number.to_string().into_bytes()),
+        Cell::Bytes(bytes) => Some(bytes.to_vec()),
+    };
+    Cell::all(&row.to_bytes()).map(bytes).collect()
+}
+
 impl TargetProbe<'_> {
     async fn run(&mut self, sql: String) -> Result<Vec<Row>> {
         self.connection.rows(&self.select.target.action(), sql).await
+    }
+
+    /// Reads a part of the identity, and keeps its sign. `rows` is what follows `FROM information_schema.`.
+    async fn read_catalog(&mut self, columns: &str, rows: &str, order: &str) -> Result<Vec<Row>> {
+        let found = self.run(format!("SELECT {columns} FROM information_schema.{rows} ORDER BY {order}")).await?;
+        self.identity_signs
+            .push(format!("(SELECT SUM(CRC32(CONCAT_WS(' ', {columns}))) FROM information_schema.{rows})"));
+        Ok(found)
     }
 
     /// The server, and the creation times and InnoDB ids of the tables. Only the id changes with `TRUNCATE`. The tables of a query
@@ -112,21 +127,17 @@ impl TargetProbe<'_> {
             Some(table) => (literal::string(backend, &table.schema), BTreeSet::from([table.name.clone()])),
             None => ("DATABASE()".to_owned(), words(&target.from)),
         };
-        let named = |columns: &str, catalog: &str, names: &BTreeSet<String>| {
+        let named = |catalog: &str, names: &BTreeSet<String>| {
             let names: Vec<_> = names.iter().map(|name| literal::string(backend, name)).collect();
-            format!(
-                "SELECT {columns} FROM information_schema.{catalog} WHERE table_schema = {schema} AND table_name IN ({}) \
-                 ORDER BY table_name",
-                names.join(", ")
-            )
+            format!("{catalog} WHERE table_schema = {schema} AND table_name IN ({})", names.join(", "))
         };
         const FACTS: &str = "table_name, table_type, CONCAT_WS(' ', @@server_id, create_time)";
-        let mut tables = self.run(named(FACTS, "tables", &names)).await?;
+        let mut tables = self.read_catalog(FACTS, &named("tables", &names), "table_name").await?;
         let has_view = tables.iter().any(|table| table.text(1) == "VIEW");
         if has_view {
-            let views = self.run(named("view_definition", "views", &names)).await?;
+            let views = self.read_catalog("view_definition", &named("views", &names), "table_name").await?;
             names.extend(views.iter().flat_map(|view| words(&view.text(0))));
-            tables = self.run(named(FACTS, "tables", &names)).await?;
+            tables = self.read_catalog(FACTS, &named("tables", &names), "table_name").await?;
         }
         let paths =
             tables.iter().map(|table| format!("CONCAT({schema}, '/', {})", literal::string(backend, &table.text(0))));
@@ -138,8 +149,10 @@ impl TargetProbe<'_> {
 
     /// The ids of the tables with these paths; none if they are not available.
     async fn table_ids(&mut self, paths: Vec<String>) -> Result<Vec<Row>> {
+        let catalog = if self.connection.backend == Backend::MySql { "innodb_tables" } else { "innodb_sys_tables" };
         if self.innodb_ids.is_none() {
-            let count = self.select_from_innodb("COUNT(*)", "").await?.first().and_then(|row| row.number(0));
+            let counted = self.run(format!("SELECT COUNT(*) FROM information_schema.{catalog}")).await;
+            let count = none_if_rejected(counted)?.first().and_then(|row| row.number(0));
             *self.innodb_ids = Some(match count.unwrap_or(0) {
                 ..=0 => InnodbIds::Denied,
                 1..=MAX_INNODB_TABLES => InnodbIds::Readable,
@@ -149,18 +162,20 @@ impl TargetProbe<'_> {
         if paths.is_empty() || *self.innodb_ids != Some(InnodbIds::Readable) {
             return Ok(Vec::new());
         }
-        self.select_from_innodb("table_id", &format!("WHERE name IN ({}) ORDER BY table_id", paths.join(", "))).await
-    }
 
-    async fn select_from_innodb(&mut self, list: &str, clauses: &str) -> Result<Vec<Row>> {
-        let catalog = if self.connection.backend == Backend::MySql { "innodb_tables" } else { "innodb_sys_tables" };
-        match self.run(format!("SELECT {list} FROM information_schema.{catalog} {clauses}")).await {
-            Err(error @ Error::Database { .. }) if error.class() != Class::Transient => {
-                tracing::debug!(%error, "InnoDB's table ids cannot be read");
-                Ok(Vec::new())
-            }
-            rows => rows,
+        let rows = format!("{catalog} WHERE name IN ({})", paths.join(", "));
+        none_if_rejected(self.read_catalog("table_id", &rows, "table_id").await)
+    }
+}
+
+/// The rows of InnoDB's catalog, or none if the server has rejected their query.
+fn none_if_rejected(rows: Result<Vec<Row>>) -> Result<Vec<Row>> {
+    match rows {
+        Err(error @ Error::Database { .. }) if error.class() != Class::Transient => {
+            tracing::debug!(%error, "InnoDB's table ids cannot be read");
+            Ok(Vec::new())
         }
+        rows => rows,
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{
     clock, counter, describe,
     fence::{Fence, Readable},
+    idle,
     probe::{InnodbIds, TargetProbe},
     rowid::NewestRows,
     select::Select,
@@ -14,7 +15,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, ConnectorError, Diagnostic};
 use levada_connector_jdbc::query::{
-    Delivery, DeliveryError, Instant, Job, Numbering, ReaderInput, Upper, bounded_problems,
+    Delivery, DeliveryError, IdleCheck, Instant, Job, Numbering, ReaderInput, Upper, bounded_problems,
 };
 use std::{cell::RefCell, mem};
 use tokio::time;
@@ -29,6 +30,7 @@ struct Running {
     sent: Numbering,
     newest: NewestRows,
     fence: Fence,
+    idle: IdleCheck,
     /// That the table is missing, that its time zone is in doubt, or that its rows wait for a transaction.
     problem: Option<String>,
 }
@@ -42,6 +44,7 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
         is_unsaved: false,
         newest: NewestRows::default(),
         fence: Fence::default(),
+        idle: IdleCheck::default(),
         problem: None,
     };
     let mut jobs: Vec<_> = mem::take(&mut input.jobs).into_iter().map(running).collect();
@@ -68,6 +71,10 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
                     "{} was deleted or replaced; the task continues at its offsets in the new file",
                     path.display()
                 ));
+                // The signs of the old file say nothing about the new one.
+                for running in &mut jobs {
+                    running.idle = IdleCheck::default();
+                }
                 while !path.exists() {
                     report(&input, &Error::Replaced(path.clone()));
                     time::sleep(input.settings.poll_interval).await;
@@ -118,9 +125,13 @@ async fn read(
     running: &mut Running,
     innodb_ids: &mut Option<InnodbIds>,
 ) -> Result<Option<Connection>> {
-    let (settings, Running { job, is_unsaved, sent, newest, fence, problem, .. }) = (&*input.settings, running);
+    let (settings, Running { job, is_unsaved, sent, newest, fence, idle, problem, .. }) = (&*input.settings, running);
     let (target, action) = (job.target.clone(), job.target.action());
     connection.check_file()?;
+    if idle::is_idle(&mut connection, job, idle).await? {
+        return Ok(Some(connection));
+    }
+
     let now = if settings.mode.uses_timestamp() { Some(clock::now(&mut connection).await?) } else { None };
     // SQLite's types and ids are inferred from the rows, which must not change before they are read.
     run_in_sqlite(&mut connection, &action, "BEGIN").await?;
@@ -151,8 +162,10 @@ async fn read(
     }
     newest.prepare(&mut connection, &mut select, job).await?;
     *is_unsaved |= job.position != before;
-    let mut probe = TargetProbe { connection: &mut connection, select: &select, innodb_ids };
+    let mut probe =
+        TargetProbe { connection: &mut connection, select: &select, innodb_ids, identity_signs: Vec::new() };
     let survey = job.survey(settings, &mut probe).await?;
+    let identity_signs = probe.identity_signs;
     counter::follow(&mut connection, &select, job).await?;
     *is_unsaved |= job.position != before;
     let is_empty = survey.is_empty();
@@ -193,6 +206,7 @@ async fn read(
     delivery.finish().map_err(undelivered)?;
     *is_unsaved = false;
     sent.clone_from(&job.numbering);
+    idle.polled(idle::statement(&select, job, identity_signs));
     Ok(connection)
 }
 

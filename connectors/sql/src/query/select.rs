@@ -215,11 +215,16 @@ impl<'a> Select<'a> {
         format!("{} {operator} {}", self.compared_time().unwrap_or_default(), self.local_literal(local))
     }
 
+    /// The expression for each field.
+    pub(super) fn values(&self) -> Vec<String> {
+        let backend = self.settings.url.backend;
+        self.fields.iter().zip(self.columns).map(|(field, of)| field.select(column(backend, &of.name))).collect()
+    }
+
     /// The query for all rows, in the form that [`Self::decode`] takes.
     pub(super) fn all_rows(&self) -> String {
-        let (backend, compared) = (self.settings.url.backend, self.compared_time());
-        let fields = self.fields.iter().zip(self.columns).map(|(field, of)| field.select(column(backend, &of.name)));
-        let list: Vec<_> = fields.chain(compared).chain(self.incrementing.clone()).collect();
+        let list: Vec<_> =
+            self.values().into_iter().chain(self.compared_time()).chain(self.incrementing.clone()).collect();
         // Each item gets an alias, so that a preview can select from the result.
         let list: Vec<_> = list.iter().enumerate().map(|(index, item)| format!("{item} AS _c{index}")).collect();
         format!("SELECT {} FROM {} AS _q", list.join(", "), self.target.from)
@@ -254,7 +259,8 @@ impl<'a> Select<'a> {
         format!("FROM {} AS _q{unordered}", self.target.from)
     }
 
-    fn clauses(&self, position: Position, upper: Upper, readable: Readable) -> Clauses {
+    /// The `WHERE` and `ORDER BY` clauses of that query.
+    pub(super) fn clauses(&self, position: Position, upper: Upper, readable: Readable) -> Clauses {
         let (backend, compared) = (self.settings.url.backend, self.compared_time());
         let (compared, incrementing) = (compared.unwrap_or_default(), self.incrementing.as_deref().unwrap_or_default());
         let clauses = |upper| {

@@ -31,6 +31,7 @@ mod access;
 mod bad_rows;
 mod database;
 mod exactly_once;
+mod idle;
 mod mirror;
 mod mysql_traps;
 mod query;

@@ -3,6 +3,7 @@
 mod checks;
 mod faults;
 mod health;
+mod idle;
 mod large;
 mod modes;
 mod names;

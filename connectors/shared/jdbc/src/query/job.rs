@@ -27,6 +27,8 @@ pub struct Job {
     surveyed_at: Option<Position>,
     /// Whether the query filled its own limit at the last survey.
     is_cut_off: bool,
+    /// Whether the last survey has taken a fingerprint.
+    has_fingerprint: bool,
 }
 
 /// The result of [`Job::survey`], for [`Job::apply`].
@@ -58,6 +60,7 @@ impl Job {
             identity_gap: None,
             surveyed_at: None,
             is_cut_off: false,
+            has_fingerprint: false,
         }
     }
 
@@ -134,8 +137,14 @@ impl Job {
         self.is_cut_off = is_cut_off;
         self.rejection = if let Survey::Rejected(reason) = &survey { Some(reason.clone()) } else { None };
         self.identity_gap = identity_gap;
+        self.has_fingerprint = matches!(survey, Survey::Taken { .. } | Survey::Identified { .. });
         self.surveyed_at = matches!(survey, Survey::Identified { .. }).then_some(self.position);
         self.numbering.apply(survey, self.last_read(settings));
+    }
+
+    /// Whether the last survey has come to a result, if one is wanted.
+    pub(super) fn is_surveyed(&self, settings: &Settings) -> bool {
+        self.has_fingerprint || !settings.has_fingerprints
     }
 
     /// A batch without rows that passes the numbering to the task. It stores an offset if rows have been read, or if the position

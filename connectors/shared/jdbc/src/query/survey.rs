@@ -8,7 +8,7 @@ use super::{
 use std::fmt::Display;
 
 /// The number of columns in a fingerprint, which bounds the size of an offset.
-const MAX_COLUMNS: usize = 16;
+pub const MAX_COMPARED_COLUMNS: usize = 16;
 /// The number of rows that are read for a fingerprint. Only rows that share their ids can exceed it, and then none are compared.
 const MAX_ROWS: usize = 1000;
 
@@ -87,7 +87,7 @@ pub(super) async fn take<P: Probe>(
 /// The digests of the rows at the ends of these ranges, from one snapshot.
 async fn rows_at<P: Probe>(probe: &mut P, target: &Target, ranges: [Option<Ids>; 2]) -> Result<Rows, P::Error> {
     let (id, mut columns) = (probe.id(), probe.columns());
-    columns.truncate(MAX_COLUMNS);
+    columns.truncate(MAX_COMPARED_COLUMNS);
     let list: Vec<_> = std::iter::once(id.as_str()).chain(columns.iter().map(|(_, value)| value.as_str())).collect();
     let ids: Vec<_> = ranges.iter().flatten().map(|ids| format!("{}, {}", ids.first, ids.last)).collect();
     let (list, from, ids) = (list.join(", "), &target.from, ids.join(", "));
