@@ -136,6 +136,14 @@ impl Error {
         self
     }
 
+    /// Adds the violated constraint to a server error.
+    pub(crate) fn with_violation(mut self, found: Option<Violation>) -> Self {
+        if let Self::Server { violation, .. } = &mut self {
+            *violation = found.map(Box::new);
+        }
+        self
+    }
+
     /// Turns a session's rejection into that of its token.
     pub(crate) fn of_token(mut self, login: &Login) -> Self {
         if let Self::Server { message, .. } = &mut self {
@@ -158,11 +166,8 @@ impl Error {
     pub fn sql(action: impl Into<String>, error: &tokio_postgres::Error) -> Self {
         let action = action.into();
         if let Some(rejected) = error.as_db_error() {
-            let mut error = Self::server(action, rejected.code().code(), rejected.message());
-            if let Self::Server { violation, .. } = &mut error {
-                *violation = Violation::of(rejected).map(Box::new);
-            }
-            return error;
+            let code = rejected.code().code();
+            return Self::server(action, code, rejected.message()).with_violation(Violation::of(code, rejected.into()));
         }
         let mut text = error.to_string();
         let mut cause = std::error::Error::source(error);

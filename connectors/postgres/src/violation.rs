@@ -26,10 +26,33 @@ enum Rule {
     Partitions(String),
 }
 
+/// The names in the fields of an error.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Objects<'a> {
+    pub schema: Option<&'a str>,
+    pub table: Option<&'a str>,
+    pub column: Option<&'a str>,
+    pub datatype: Option<&'a str>,
+    pub constraint: Option<&'a str>,
+}
+
+impl<'a> From<&'a DbError> for Objects<'a> {
+    fn from(error: &'a DbError) -> Self {
+        Self {
+            schema: error.schema(),
+            table: error.table(),
+            column: error.column(),
+            datatype: error.datatype(),
+            constraint: error.constraint(),
+        }
+    }
+}
+
 impl Violation {
-    pub(crate) fn of(error: &DbError) -> Option<Self> {
-        let rule = match (error.code().code(), error.table(), error.constraint().map(identifier)) {
-            ("23502", Some(_), _) => Rule::NotNull(identifier(error.column()?)),
+    /// The violation that an error with this SQLSTATE reports.
+    pub(crate) fn of(code: &str, objects: Objects<'_>) -> Option<Self> {
+        let rule = match (code, objects.table, objects.constraint.map(identifier)) {
+            ("23502", Some(_), _) => Rule::NotNull(identifier(objects.column?)),
             ("23502", None, _) => Rule::DomainNotNull,
             ("23514", Some(_), Some(name)) => Rule::Check(name),
             ("23514", None, Some(name)) => Rule::DomainCheck(name),
@@ -38,7 +61,7 @@ impl Violation {
             ("23505" | "23P01", _, Some(name)) => Rule::Index(name),
             _ => return None,
         };
-        Some(Self { schema: identifier(error.schema()?), owner: identifier(error.table().or(error.datatype())?), rule })
+        Some(Self { schema: identifier(objects.schema?), owner: identifier(objects.table.or(objects.datatype)?), rule })
     }
 
     /// Whether the row conflicts with another one.

@@ -99,6 +99,26 @@ impl Connection {
         done.map_err(|error| Error::of(action, error))
     }
 
+    /// Runs statements until one fails. Returns the number of those before it, with its error.
+    pub(crate) async fn run_until_error(&mut self, sql: String) -> Result<Option<(usize, sqlx::Error)>> {
+        let sql = raw_sql(AssertSqlSafe(sql));
+        let results = match &mut self.client {
+            Client::MySql(client) => client.execute_many(sql).map_ok(drop).boxed(),
+            Client::Sqlite(client) => client.execute_many(sql).map_ok(drop).boxed(),
+        };
+
+        let mut results = results.enumerate();
+        let first_error = async {
+            while let Some((index, result)) = results.next().await {
+                if let Err(error) = result {
+                    return Some((index, error));
+                }
+            }
+            None
+        };
+        self.watch.wait(first_error).await
+    }
+
     /// Begins a transaction that writes. SQLite takes its lock at once, because it cannot wait for it after a read.
     pub(crate) async fn begin(&mut self) -> Result<()> {
         self.check_file()?;

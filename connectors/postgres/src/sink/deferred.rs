@@ -1,10 +1,11 @@
-//! The records of a batch that are deferred while the invalid ones are searched for, under `defer.constraints=true`.
+//! The records of a batch that are held back while the invalid ones are searched for.
 //!
-//! A record that violates a deferred constraint may still be valid, because the row that it references may come later
-//! in the batch. It is therefore held back, with the later records for the same row, and retried after the others.
+//! A record that violates a deferred constraint, or one that is checked after each statement, may still be valid, because the row
+//! that it references may come later in the batch. It is therefore held back, with the later records for the same row, and
+//! retried after the others.
 //! Records are rejected only after a whole round without progress, starting with those that block later records for
 //! their row. Records that reference each other in a cycle succeed only when they are tried together, which an invalid
-//! record in the same batch can prevent.
+//! record that is also held back can prevent.
 
 use std::collections::{HashMap, HashSet};
 
@@ -76,7 +77,7 @@ impl Deferred {
         self.waiting.push(at);
     }
 
-    /// Records that this round wrote something.
+    /// Records that this round wrote or rejected something.
     pub(super) fn progress(&mut self) {
         self.progress = true;
     }

@@ -17,6 +17,12 @@ pub(super) const FOREIGN_KEY_FIX: &str = "; topics are not written in step, so a
     session_replication_role = replica, for a user that only the sink has. On a managed service, let a mirror connect \
     as the administrator";
 
+/// The SQLSTATE classes that reject a row: data exceptions and violated constraints.
+pub(super) const ROW_CLASSES: [&str; 2] = ["22", "23"];
+/// The other codes that reject a row: an exception from a trigger, a row too large for its index, a view's check option, and
+/// two keys in one statement that only the server considers equal. Those succeed in separate statements.
+pub(super) const ROW_CODES: [&str; 4] = ["P0001", "54000", "44000", "21000"];
+
 const LOCK_HOLDERS: &str = "SELECT pid, mode, relation::regclass FROM pg_locks WHERE granted AND relation >= 16384;";
 
 /// Why the sink failed to plan or write.
@@ -101,16 +107,13 @@ fn classify_code(code: &str) -> ErrorClass {
         // A table, column, type, staging table or prepared statement was dropped or changed, or another client has left
         // one behind in a pooled session.
         "42P01" | "42703" | "42704" | "0A000" | "26000" | "42P05" | "3F000" => ErrorClass::Schema,
-        // An exception from a trigger, a row too large for its index, or a view's check option.
-        "P0001" | "54000" | "44000" => ErrorClass::Row,
-        // Two keys in one statement that only the server considers equal. They succeed in separate statements.
-        "21000" => ErrorClass::Row,
+        code if ROW_CODES.contains(&code) => ErrorClass::Row,
         // A serialization failure, a deadlock, or a terminated session.
         "40001" | "40P01" | "57P01" | "57P05" => ErrorClass::Conflict,
         // After 25006 the server is a standby, and the next connection finds the new primary.
         "25006" | "40003" | "55P03" | "57014" | "57P02" | "57P03" | "25P03" => ErrorClass::Transient,
         code => match code.get(..2).unwrap_or_default() {
-            "22" | "23" => ErrorClass::Row,
+            class if ROW_CLASSES.contains(&class) => ErrorClass::Row,
             "08" | "53" | "58" => ErrorClass::Transient,
             _ => ErrorClass::Permanent,
         },

@@ -1,7 +1,7 @@
 //! The JDBC sink's driver for PostgreSQL.
 //!
 //! [`catalog`] reads and alters tables, [`encode`] converts values to text, [`steps`] and [`rows`] group and merge changes by
-//! table, and [`write`] sends them within a [`transaction`].
+//! table, and [`write`] sends them within a [`transaction`]. If the server rejects one, [`search`] finds it.
 //!
 //! Every value is sent in the text format of its column's type, so the server's own input functions decide what is valid.
 
@@ -9,7 +9,6 @@ mod append;
 mod catalog;
 mod check;
 mod config;
-mod culprit;
 mod database;
 mod declared;
 mod deferred;
@@ -29,6 +28,7 @@ mod preview;
 mod rows;
 mod safeguards;
 mod schema;
+mod search;
 mod session;
 mod source_type;
 mod stages;

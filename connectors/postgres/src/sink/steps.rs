@@ -27,6 +27,14 @@ pub(super) enum Step {
     Clear(Arc<Table>),
 }
 
+impl Step {
+    /// The description of its failure and its statement, for a step that empties `table`.
+    pub(super) fn emptying(&self, table: &Table) -> (String, String) {
+        let verb = if matches!(self, Self::Clear(_)) { "DELETE FROM" } else { "TRUNCATE" };
+        (format!("table {} can't be emptied", table.name), format!("{verb} {}", table.rows_sql()))
+    }
+}
+
 /// Groups records by table until their rows have `limit` bytes. Also returns the number of records consumed.
 pub(super) fn steps<'p, 'a: 'p>(
     planned: impl Iterator<Item = &'p Planned<'a>>,
@@ -70,6 +78,13 @@ impl Planned<'_> {
             Job::Row(_, plan) => &plan.table,
             Job::Truncate(table) => table,
         }
+    }
+
+    /// Whether [`Self::row_key`] shows which other records have to keep their order with this one.
+    pub(super) fn has_exact_key(&self) -> bool {
+        let Job::Row(_, plan) = &self.job else { return false };
+        let is_loose = |key: &usize| plan.table.columns.get(*key).is_some_and(|column| column.loose);
+        !plan.is_keyless && !plan.keys.iter().any(is_loose)
     }
 
     /// Identifies the record's row by table and encoded key. Returns `None` for a truncation, or if there is no valid
@@ -116,9 +131,8 @@ pub(super) async fn run(mut writer: Writer<'_>, steps: &[Step]) -> Result<(), Er
         match step {
             Step::Rows(rows) => writer.rows(rows).await?,
             Step::Truncate(table) | Step::Clear(table) => {
-                let verb = if matches!(step, Step::Clear(_)) { "DELETE FROM" } else { "TRUNCATE" };
-                let action = format!("table {} can't be emptied", table.name);
-                writer.session.run(&action, &format!("{verb} {}", table.rows_sql())).await?;
+                let (action, sql) = step.emptying(table);
+                writer.session.run(&action, &sql).await?;
                 writer.loads.set(table, Load::Running);
             }
         }

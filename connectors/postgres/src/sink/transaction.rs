@@ -1,13 +1,13 @@
-//! Writes records in one transaction, grouped by table. If the server rejects a row, the records are bisected under savepoints
-//! to find the invalid ones, and the rest are committed.
+//! Writes records in one transaction, grouped by table. If the server rejects a row, the records are written again in
+//! parts. A [`Search`] finds the invalid records of each part that fails, and the rest are committed.
 
 use super::{
     append::Append,
-    culprit,
     database::{Connection, Postgres},
     deferred::{Deferred, RowKey},
     failure::{FOREIGN_KEY_FIX, Failure, classify, with_remedy},
     schema::version::Versions,
+    search::{CHECK, CHECK_ACTION, Holds, Rejection, Search},
     session::Session,
     steps::{Planned, Step, run, steps},
     write::{Writer, is_small},
@@ -24,6 +24,12 @@ use std::{ops::Range, sync::Arc};
 const MAX_BYTES: usize = 16 << 20;
 /// The maximum number of records in one transaction.
 const MAX_RECORDS: usize = 50_000;
+/// The most parts of a batch with invalid records. Each leaves up to two subtransactions, of which the server caches 64.
+const MAX_PARTS: usize = 16;
+/// Smaller parts would spend their time in round trips, and in compiling their search.
+const MIN_PART_RECORDS: usize = 500;
+/// The rounds in which [`Holds::joint`] applies. A row with many invalid versions would otherwise take a round for each.
+const MAX_JOINT_ROUNDS: usize = 15;
 /// Under a stricter isolation level, [`Versions`] would not see an `ALTER TABLE` that committed while a write waited
 /// for its lock.
 pub(super) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
@@ -169,15 +175,6 @@ impl WritePath for Postgres {
     }
 }
 
-/// The result of writing some records under a savepoint.
-enum Attempt {
-    Written,
-    /// The server rejected a statement.
-    Rejected(Error),
-    /// The statements succeeded, but a deferred constraint failed.
-    Unchecked(Error),
-}
-
 /// The records and offsets that are committed together. Its methods identify records by their position in `planned`.
 struct Transaction<'t, 'w, 'r> {
     database: &'t Postgres,
@@ -220,110 +217,134 @@ impl Transaction<'_, '_, '_> {
 
     /// Reports the records that the server rejects, and writes the others.
     async fn write_valid_rows(&mut self) -> Result<(), Failure> {
-        let result = self.bisect().await;
+        let result = self.write_in_rounds().await;
         self.connection.stages.ended(false);
         roll_back_on_failure(&self.connection.session, &self.versions, result).await
     }
 
-    async fn bisect(&mut self) -> Result<(), Failure> {
+    async fn write_in_rounds(&mut self) -> Result<(), Failure> {
         // Constraints are not left to the commit, because a violation there could not be attributed to a record.
         let mode = if self.database.settings.defer { "DEFERRED" } else { "IMMEDIATE" };
         let begin = format!("{}; SET CONSTRAINTS ALL {mode}", self.begin_sql());
         self.connection.session.run("a transaction can't begin", &begin).await?;
         self.batch.advance(self.connection, self.offsets).await?;
+
+        // A record cannot be held back past a truncation.
+        let truncates = self.planned.iter().any(|entry| matches!(entry.job, Job::Truncate(_)));
+        let has_exact_keys = self.planned.iter().all(Planned::has_exact_key);
         let mut held = Deferred::all(self.planned.len());
+        let mut rounds = 0;
+
         while let Some(round) = held.next_round(|at| self.row_key(at)) {
-            self.round(round, &mut held).await?;
-            self.versions.verify(&self.connection.session).await?;
+            let holds = Holds { deferred: !truncates, joint: has_exact_keys && rounds < MAX_JOINT_ROUNDS };
+            // Held records may be valid only together.
+            let size = if rounds == 0 { round.len().div_ceil(MAX_PARTS).max(MIN_PART_RECORDS) } else { round.len() };
+            for part in round.chunks(size) {
+                self.write_part(part.to_vec(), holds, &mut held).await?;
+            }
+
             for (at, reason) in held.give_up() {
                 self.batch.report(self.planned[at].index, &reason)?;
             }
+            rounds += 1;
         }
+
         self.batch.flush_reports()?;
         self.commit().await
     }
 
-    /// Makes one pass over the records that are not written yet, in order.
-    async fn round(&mut self, round: Vec<usize>, held: &mut Deferred) -> Result<(), Failure> {
-        let truncates = self.planned.iter().any(|entry| matches!(entry.job, Job::Truncate(_)));
-        let mut open = Vec::from([round]);
-        while let Some(mut part) = open.pop() {
-            if self.batch.is_cancelled() {
-                return Err(ConnectorError::cancelled().into());
+    /// Writes records together, or else one at a time. Those that fail are held back or reported.
+    async fn write_part(&mut self, mut part: Vec<usize>, holds: Holds, held: &mut Deferred) -> Result<(), Failure> {
+        if self.batch.is_cancelled() {
+            return Err(ConnectorError::cancelled().into());
+        }
+
+        // The changes to one row stay in order, so each waits for the previous one.
+        part.retain(|at| !held.waits(*at, || self.row_key(*at)));
+        if part.is_empty() {
+            return Ok(());
+        }
+        if self.attempt(&part).await? {
+            held.progress();
+            return Ok(());
+        }
+
+        let mut search = Search::default();
+        for at in &part {
+            for step in self.steps(&[*at]) {
+                search.add(&step, self.row_key(*at));
             }
-            // The changes to one row stay in order, so each waits for the previous one.
-            part.retain(|at| !held.waits(*at, || self.row_key(*at)));
-            let Some(first) = part.first().copied() else { continue };
-            match self.attempt(&part).await? {
-                Attempt::Written => held.progress(),
-                Attempt::Rejected(_) | Attempt::Unchecked(_) if part.len() > 1 => {
-                    open.push(part.split_off(part.len() / 2));
-                    open.push(part);
+        }
+        let session = &self.connection.session;
+        let rejections = search.run(session, self.database.settings.defer, holds).await?;
+        // No record is reported if an altered table may be the cause.
+        self.versions.verify(session).await?;
+
+        for (at, rejection) in part.into_iter().zip(rejections) {
+            if held.waits(at, || self.row_key(at)) {
+                continue;
+            }
+            match rejection {
+                None => held.progress(),
+                Some(Rejection { error, .. }) if classify(&error) != ErrorClass::Row => return Err(error.into()),
+                Some(rejection) if rejection.is_held => held.hold(at, self.row_key(at), reason(&rejection)),
+                Some(rejection) => {
+                    self.reject(at, &rejection)?;
+                    // Without this record, the held ones may succeed together.
+                    held.progress();
                 }
-                Attempt::Rejected(error) => self.reject(first, &error).await?,
-                // A record cannot be deferred past a truncation.
-                Attempt::Unchecked(error) if truncates => self.reject(first, &error).await?,
-                // The row that it references may come later in the batch.
-                Attempt::Unchecked(error) => held.hold(first, self.row_key(first), error.to_string() + fix(&error)),
             }
         }
         Ok(())
     }
 
-    /// Reports a record that the server rejected, unless an altered table may be the cause.
-    async fn reject(&mut self, at: usize, error: &Error) -> Result<(), Failure> {
-        let (session, entry) = (&self.connection.session, &self.planned[at]);
-        self.versions.verify(session).await?;
-        let (parts, _) = steps([entry].into_iter(), usize::MAX, self.database, &mut Vec::new());
-        let reason = match parts.as_slice() {
-            [Step::Rows(rows)] => culprit::explain(session, rows, error).await?,
-            _ => error.to_string(),
-        };
+    /// Reports a record that the server rejected.
+    fn reject(&mut self, at: usize, rejection: &Rejection) -> Result<(), ConnectorError> {
+        let entry = &self.planned[at];
         // Outside a mirror, a conflict usually comes from a record that was delivered twice, or out of order.
-        let violation =
-            error.violation().filter(|it| self.database.settings.mirror.is_some() || !it.involves_other_rows());
-        let remedy = violation.map(|violation| violation.remedy(Some(&entry.table().sql)));
-        Ok(self.batch.report(entry.index, &(reason + fix(error))).map_err(|error| with_remedy(error, remedy))?)
+        let is_mirror = self.database.settings.mirror.is_some();
+        let violation = rejection.error.violation().filter(|it| is_mirror || !it.involves_other_rows());
+
+        self.batch
+            .report(entry.index, &reason(rejection))
+            .map_err(|error| with_remedy(error, violation.map(|violation| violation.remedy(Some(&entry.table().sql)))))
+    }
+
+    /// The steps of some records. Those with invalid values are already reported, and are left out again.
+    fn steps(&self, part: &[usize]) -> Vec<Step> {
+        steps(part.iter().map(|at| &self.planned[*at]), usize::MAX, self.database, &mut Vec::new()).0
     }
 
     fn row_key(&self, at: usize) -> Option<RowKey> {
         self.planned[at].row_key(&self.database.placeholder)
     }
 
-    /// Writes some records under a savepoint.
-    async fn attempt(&mut self, part: &[usize]) -> Result<Attempt, Failure> {
-        let (Connection { session, stages, loads }, settings) = (&mut *self.connection, &self.database.settings);
-        // Records with invalid values are already reported, and are left out again.
-        let (parts, _) = steps(part.iter().map(|at| &self.planned[*at]), usize::MAX, self.database, &mut Vec::new());
+    /// Writes some records under a savepoint. Returns false, with nothing written, if the server rejects one.
+    async fn attempt(&mut self, part: &[usize]) -> Result<bool, Failure> {
+        let parts = self.steps(part);
+        let Connection { session, stages, loads } = &mut *self.connection;
         session.run("a savepoint can't be created", "SAVEPOINT levada").await?;
-        let writer = Writer { session, stages, loads, copy: false, queue: None };
-        let attempt = match run(writer, &parts).await {
-            Err(error) => Attempt::Rejected(error),
-            Ok(()) if settings.defer => {
-                let check = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED; RELEASE levada";
-                let checked = session.run("a check at the end of the batch fails", check).await;
-                checked.map_or_else(Attempt::Unchecked, |()| Attempt::Written)
-            }
-            Ok(()) => {
-                session.run("a savepoint can't be released", "RELEASE levada").await?;
-                Attempt::Written
-            }
-        };
-        match attempt {
-            Attempt::Rejected(error) | Attempt::Unchecked(error) if classify(&error) != ErrorClass::Row => {
-                return Err(error.into());
-            }
-            Attempt::Rejected(_) | Attempt::Unchecked(_) => {
-                session.run("a savepoint can't be used", "ROLLBACK TO levada; RELEASE levada").await?;
-            }
-            Attempt::Written => {}
+
+        let mut written = run(Writer { session, stages, loads, copy: false, queue: None }, &parts).await;
+        if written.is_ok() && self.database.settings.defer {
+            written = session.run(CHECK_ACTION, CHECK).await;
         }
-        Ok(attempt)
+
+        let (sql, is_written) = match written {
+            Ok(()) => ("RELEASE levada", true),
+            Err(error) if classify(&error) == ErrorClass::Row => ("ROLLBACK TO levada; RELEASE levada", false),
+            Err(error) => return Err(error.into()),
+        };
+        session.run("a savepoint can't be used", sql).await?;
+        Ok(is_written)
     }
 }
 
-fn fix(error: &Error) -> &'static str {
-    if error.code() == Some("23503") { FOREIGN_KEY_FIX } else { "" }
+/// The message about a rejected record.
+fn reason(Rejection { error, culprit, .. }: &Rejection) -> String {
+    let culprit = culprit.as_ref().map(|column| format!(" in column {column}")).unwrap_or_default();
+    let fix = if error.code() == Some("23503") { FOREIGN_KEY_FIX } else { "" };
+    format!("{error}{culprit}{fix}")
 }
 
 /// Returns the result of a transaction, which is rolled back if it failed.

@@ -51,8 +51,8 @@ const COMPARABLE: [&str; 16] = [
 const MAX_COMPARED: usize = 100;
 
 /// The kind of statement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verb {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Verb {
     Insert,
     Upsert,
     Update,
@@ -62,6 +62,39 @@ enum Verb {
     /// An upsert for rows that lack a required column. The server checks required columns before it checks whether the
     /// row exists.
     UpdateThenInsert,
+}
+
+/// Rows of a buffer that share their statements.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) struct Group {
+    pub verb: Verb,
+    pub columns: Vec<usize>,
+    pub rows: Vec<usize>,
+}
+
+impl Group {
+    /// The statements for one row. `value` gives the expression for the text of the column at an index of `columns`.
+    pub(super) fn statements_for_one_row(&self, rows: &Rows, value: impl Fn(usize) -> String) -> Vec<String> {
+        let layout = StatementLayout { rows, columns: &self.columns };
+        layout.checked_statements(self.verb, &layout.one_row(value), true)
+    }
+}
+
+/// The deletions, and then the other rows.
+pub(super) fn groups(rows: &Rows) -> Vec<Group> {
+    let (deleted, written) = rows.net();
+    let mut all = Vec::new();
+    if rows.keys.is_empty() {
+        let equal = |(columns, rows)| Group { verb: Verb::DeleteEqual, columns, rows };
+        all.extend(rows.groups(&deleted).into_iter().map(equal));
+    } else if !deleted.is_empty() {
+        all.push(Group { verb: Verb::Delete, columns: rows.keys.to_vec(), rows: deleted });
+    }
+
+    for (columns, group) in rows.groups(&written) {
+        all.push(Group { verb: verb(rows, &columns), columns, rows: group });
+    }
+    all
 }
 
 /// Writes rows in the session's transaction.
@@ -139,10 +172,11 @@ impl StatementLayout<'_> {
         format!("unnest({}) AS s({})", arrays.join(", "), names.join(", "))
     }
 
-    /// A source with the types of a staging table, for a statement that is only planned.
-    fn nulls(&self) -> String {
-        let null = |(at, column): (usize, &usize)| format!("NULL::{} AS c{at}", self.kind(*column));
-        format!("(SELECT {}) AS s", self.columns.iter().enumerate().map(null).collect::<Vec<_>>().join(", "))
+    /// A source of one row with the types of a staging table. The offset makes the server cast the values even if no row of
+    /// the table matches, as it does for the other sources.
+    fn one_row(&self, value: impl Fn(usize) -> String) -> String {
+        let cast = |(at, column): (usize, &usize)| format!("{}::{} AS c{at}", value(at), self.kind(*column));
+        format!("(SELECT {} OFFSET 0) AS s", self.columns.iter().enumerate().map(cast).collect::<Vec<_>>().join(", "))
     }
 
     fn matches(&self, staged: bool) -> String {
@@ -258,11 +292,7 @@ impl StatementLayout<'_> {
             if index > 0 {
                 out.push(b',');
             }
-            match self.rows.cell(*row, column) {
-                CellText::Text(text) if is_bare(text) => out.extend_from_slice(text),
-                CellText::Text(text) => quote(text, &mut out),
-                _ => out.extend_from_slice(b"NULL"),
-            }
+            push_element(self.rows.cell(*row, column), &mut out);
         }
         out.push(b'}');
         out
@@ -274,6 +304,15 @@ impl StatementLayout<'_> {
             _ => 4,
         };
         self.columns.iter().map(text).sum()
+    }
+}
+
+/// Appends an element of an array literal.
+pub(super) fn push_element(cell: CellText<'_>, out: &mut Vec<u8>) {
+    match cell {
+        CellText::Text(text) if is_bare(text) => out.extend_from_slice(text),
+        CellText::Text(text) => quote(text, out),
+        CellText::Null | CellText::Unset => out.extend_from_slice(b"NULL"),
     }
 }
 
@@ -294,20 +333,10 @@ fn verb(rows: &Rows, columns: &[usize]) -> Verb {
 }
 
 impl Writer<'_> {
-    /// Writes the deletions first, and then the other rows.
+    /// Writes a buffer.
     pub(super) async fn rows(&mut self, rows: &Rows) -> Result<()> {
-        let (deleted, written) = rows.net();
-        if rows.keys.is_empty() {
-            for (columns, group) in rows.groups(&deleted) {
-                self.group(rows, &columns, &group, Verb::DeleteEqual).await?;
-            }
-        } else if !deleted.is_empty() {
-            self.group(rows, &rows.keys, &deleted, Verb::Delete).await?;
-        }
-
-        for (columns, group) in rows.groups(&written) {
-            let verb = verb(rows, &columns);
-            self.group(rows, &columns, &group, verb).await?;
+        for group in groups(rows) {
+            self.group(rows, &group.columns, &group.rows, group.verb).await?;
         }
         Ok(())
     }
@@ -355,7 +384,7 @@ impl Writer<'_> {
 
         // Planning the upsert checks its privileges and its unique index. It also takes the lock that keeps the table's
         // definition as the next statement reads it. Both are pipelined, and the server responds in order.
-        let upsert = layout.statements(Verb::Upsert, &layout.nulls(), true).concat();
+        let upsert = layout.statements(Verb::Upsert, &layout.one_row(|_| "NULL".to_owned()), true).concat();
         let begin = format!("EXPLAIN {upsert}; SAVEPOINT levada_load");
         let has_same_effect = first_load::has_same_effect(session, &action, table, layout.columns);
         let (begun, has_same_effect) = futures_util::future::join(session.run(&action, &begin), has_same_effect).await;

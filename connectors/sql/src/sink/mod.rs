@@ -3,6 +3,7 @@
 //! [`schema`] reads and alters tables with the statements of [`ddl`]; [`encode`] writes values as literals; [`script`] joins rows
 //! into multi-row statements in the order of their records; and [`writer`] runs them in one transaction.
 //! [`numeric`] and [`textual`] reject what a column would change, and [`replay`] resolves the collisions of replayed records.
+//! [`isolate`] finds the rows that the database rejects.
 //!
 //! Invariant: a write changes only the row with the record's exact key.
 
@@ -10,6 +11,7 @@ mod check;
 mod ddl;
 mod declared;
 mod encode;
+mod isolate;
 mod mirror;
 mod numeric;
 mod offsets;

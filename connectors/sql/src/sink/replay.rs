@@ -7,6 +7,7 @@
 //! A value is omitted only if the record that supersedes it commits in the same transaction, so no change is lost.
 
 use super::{
+    isolate::Planned,
     schema::Plan,
     script::{Script, Step},
     statement::Values,
@@ -22,7 +23,6 @@ use levada_connector_api::TopicPartition;
 use levada_connector_jdbc::sink::{InsertMode, batch::Job, event::Change};
 use std::{
     collections::{HashMap, HashSet},
-    ops::Range,
     sync::Arc,
 };
 
@@ -46,35 +46,17 @@ pub(super) fn can_collide(target: &Target, table: &Table) -> bool {
         && table.unique_keys.first().is_some_and(|index| is_other(&index.columns))
 }
 
-/// Writes `range` in one transaction after it has violated a unique index. Returns false, with nothing written, if superseded
+/// Writes records in one transaction after they have violated a unique index. Returns false, with nothing written, if superseded
 /// values are not the cause.
 pub(super) async fn write(
     target: &Target,
     connection: &mut Connection,
-    batch: &mut Batch<'_, '_>,
-    range: Range<usize>,
+    batch: &Batch<'_, '_>,
+    planned: &[Planned<'_>],
     (tables, offsets): (&[Arc<Table>], &[(TopicPartition, i64)]),
 ) -> Result<bool> {
-    let mut writes = Vec::new();
-    for index in range {
-        match batch.job(connection, index).await? {
-            None => {}
-            Some(Job::Truncate(table)) => writes.push(Write::Truncate(table)),
-            Some(Job::Row(_, plan)) if plan.is_keyless => return Ok(false),
-            Some(Job::Row(change, plan)) => {
-                let mut values = Values::default();
-                values.encode(target, &plan, batch.record(index), &change)?;
-                let is_delete = matches!(change, Change::Delete);
-                writes.push(if is_delete {
-                    Write::Delete(plan, values)
-                } else {
-                    Write::Row(plan, values, Remainder::All)
-                });
-            }
-        }
-    }
-    find_remainders(connection, &mut writes);
-    let is_superseded = |write: &Write| matches!(write, Write::Row(.., Remainder::Some(_) | Remainder::Nothing));
+    let writes = writes(target, connection, planned)?;
+
     // The writes before this index omit their superseded values.
     let mut reduced = 0;
     while writes[reduced..].iter().any(is_superseded) || reduced > 0 {
@@ -103,6 +85,37 @@ pub(super) async fn write(
         }
     }
     Ok(false)
+}
+
+/// Whether later records supersede values of earlier ones.
+pub(super) fn has_superseded_values(target: &Target, connection: &Connection, planned: &[Planned<'_>]) -> Result<bool> {
+    Ok(writes(target, connection, planned)?.iter().any(is_superseded))
+}
+
+fn is_superseded(write: &Write) -> bool {
+    matches!(write, Write::Row(.., Remainder::Some(_) | Remainder::Nothing))
+}
+
+/// The writes of the records, with their remainders. There are none if a table has no key.
+fn writes(target: &Target, connection: &Connection, planned: &[Planned<'_>]) -> Result<Vec<Write>> {
+    let mut writes = Vec::new();
+    for Planned { record, job, .. } in planned {
+        match job {
+            Job::Truncate(table) => writes.push(Write::Truncate(Arc::clone(table))),
+            Job::Row(_, plan) if plan.is_keyless => return Ok(Vec::new()),
+            Job::Row(change, plan) => {
+                let mut values = Values::default();
+                values.encode(target, plan, record, change)?;
+                writes.push(match change {
+                    Change::Delete => Write::Delete(Arc::clone(plan), values),
+                    _ => Write::Row(Arc::clone(plan), values, Remainder::All),
+                });
+            }
+        }
+    }
+
+    find_remainders(connection, &mut writes);
+    Ok(writes)
 }
 
 fn find_remainders(connection: &Connection, writes: &mut [Write]) {

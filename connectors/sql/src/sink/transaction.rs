@@ -59,9 +59,14 @@ async fn run(connection: &mut Connection, table: &Table, sql: Vec<u8>) -> Result
     let sql = String::from_utf8(sql).map_err(|_| Error::Record("a value is not valid UTF-8".to_owned()))?;
 
     connection.watch.table = Some(table.name.to_string());
-    let matched = instants::run(connection, &format!("table {} cannot be written", table.name), sql).await;
+    let matched = instants::run(connection, &action(table), sql).await;
     connection.watch.table = None;
     matched
+}
+
+/// Describes the failure of a write.
+pub(super) fn action(table: &Table) -> String {
+    format!("table {} cannot be written", table.name)
 }
 
 /// Fails if one of the tables has been altered.

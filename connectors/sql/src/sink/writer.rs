@@ -1,6 +1,7 @@
 //! Writes records in one transaction.
 
 use super::{
+    isolate::{self, Planned},
     pipeline::Pipeline,
     replay,
     script::{Script, Step},
@@ -96,10 +97,16 @@ impl WritePath for Target {
             Err(error) if error.class() == Class::Row => {
                 roll_back(connection).await?;
                 verify(connection, &tables).await?;
+
+                let planned = plan(connection, batch, range.start..end).await?;
+                let transaction = (&*tables, &*offsets);
                 let may_be_replay = can_collide && error.is_duplicate();
-                if !may_be_replay
-                    || !Box::pin(replay::write(self, connection, batch, range.start..end, (&tables, &offsets))).await?
-                {
+                let mut is_written =
+                    may_be_replay && Box::pin(replay::write(self, connection, batch, &planned, transaction)).await?;
+                if !is_written && range.len() > 1 {
+                    is_written = Box::pin(isolate::write(self, connection, batch, &planned, transaction)).await?;
+                }
+                if !is_written {
                     return Ok(Outcome::Rejected { end, reason: error.to_string() });
                 }
             }
@@ -146,6 +153,20 @@ async fn prepare(
         batch.report(index, &reason)?;
     }
     Ok(Prepared { bytes: script.bytes(), steps: script.finish(), tables, end })
+}
+
+/// The writes of records that [`prepare`] has encoded before.
+async fn plan<'r>(
+    connection: &mut Connection,
+    batch: &mut Batch<'_, 'r>,
+    range: Range<usize>,
+) -> Result<Vec<Planned<'r>>> {
+    let mut planned = Vec::with_capacity(range.len());
+    for index in range {
+        let job = batch.job(connection, index).await?;
+        planned.extend(job.map(|job| Planned { index, record: batch.record(index), job }));
+    }
+    Ok(planned)
 }
 
 async fn commit(

@@ -3,7 +3,12 @@
 use crate::{database::Database, records::*};
 use levada_connector_api::ErrorKind;
 
-scenarios!(isolates_rows_that_violate_constraints, another_unique_index_overwrites_nothing, fails_without_tolerance);
+scenarios!(
+    isolates_rows_that_violate_constraints,
+    another_unique_index_overwrites_nothing,
+    fails_without_tolerance,
+    many_bad_rows_take_one_transaction
+);
 
 fn isolates_rows_that_violate_constraints(database: &Database) {
     database.sql("CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(9), CONSTRAINT nice CHECK (name <> 'bad'))");
@@ -31,6 +36,29 @@ fn another_unique_index_overwrites_nothing(database: &Database) {
     let reason = if database.is_sqlite() { "UNIQUE constraint failed: t.name" } else { "Duplicate entry 'a'" };
     assert_rejected(&sink, &[(2, reason), (5, reason)]);
     assert_eq!(database.sql("SELECT * FROM t ORDER BY id"), ["1|a|0", "2|c|3", "4|b|4"]);
+}
+
+fn many_bad_rows_take_one_transaction(database: &Database) {
+    database.sql("CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(9), CONSTRAINT nice CHECK (name <> 'bad'))");
+    let mut sink = database.sink(&UPSERT);
+    sink.put(&[row(0, 0, "first")]).unwrap();
+
+    let commits = || {
+        if database.is_sqlite() {
+            // The header of the file counts them.
+            return u32::from_be_bytes(std::fs::read(database.file()).unwrap()[24..28].try_into().unwrap());
+        }
+        database.sql("SHOW GLOBAL STATUS LIKE 'Com_commit'")[0].split_once('|').unwrap().1.parse().unwrap()
+    };
+    let before = commits();
+
+    // Each row has several versions, of which the last valid one stays.
+    let name = |offset: i64| if offset % 10 == 3 { "bad".to_owned() } else { offset.to_string() };
+    sink.put(&(1..304).map(|offset| row(offset, (offset % 3) as i32, &name(offset))).collect::<Vec<_>>()).unwrap();
+
+    assert_eq!(commits() - before, 1);
+    assert_rejected(&sink, &(3..304).step_by(10).map(|offset| (offset, "nice")).collect::<Vec<_>>());
+    assert_eq!(database.sql("SELECT * FROM t ORDER BY id"), ["0|300", "1|301", "2|302"]);
 }
 
 fn fails_without_tolerance(database: &Database) {

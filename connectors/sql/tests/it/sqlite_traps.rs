@@ -62,6 +62,19 @@ fn isolates_a_row_that_fails_a_deferred_constraint_or_a_trigger() {
 }
 
 #[test]
+fn a_trigger_that_fails_late_leaves_no_row() {
+    let database = Database::sqlite();
+    database.sql(
+        "CREATE TABLE t (id INT, name TEXT);
+         CREATE TRIGGER x AFTER INSERT ON t WHEN new.id = 2 BEGIN SELECT RAISE(FAIL, 'not two'); END",
+    );
+    let mut sink = database.sink(&[("pk.mode", "record_key")]);
+    sink.put(&[row(0, 1, "a"), row(1, 2, "b"), row(2, 3, "c")]).unwrap();
+    assert_rejected(&sink, &[(1, "not two")]);
+    assert_eq!(database.sql("SELECT name FROM t"), ["a", "c"]);
+}
+
+#[test]
 fn validation_creates_no_file_and_names_the_fix() {
     let database = Database::sqlite();
     let at = |name: &str| format!("jdbc:sqlite:{}/{name}", database.home.path().display());

@@ -58,6 +58,93 @@ fn isolates_bad_rows_and_writes_the_rest() {
 
 #[levada_server_test::needs_server]
 #[test]
+fn many_bad_rows_take_few_statements_and_subtransactions() {
+    let server = Server::with(&["log_statement=all", "log_line_prefix=%a "]);
+    server.sql("CREATE TABLE t (id int PRIMARY KEY CHECK (id % 20 <> 3), name varchar(5))");
+    let mut sink = server.sink(Class::Confluent, &UPSERT);
+    sink.context.tolerate_errors();
+    sink.put(&[row(0, 0, "first")]).unwrap();
+
+    let next_id = || server.sql("SELECT txid_current()").parse::<i64>().unwrap();
+    let first_id = next_id();
+    let start = server.log().len();
+    let name = |id: i32| if id % 20 == 13 { "too long" } else { "fine" };
+    sink.put(&(1..2000).map(|id| row(id.into(), id, name(id))).collect::<Vec<_>>()).unwrap();
+
+    assert_eq!(reported(&sink), (3..2000).step_by(10).collect::<Vec<_>>());
+    let reason = &sink.context.reported()[1].1;
+    assert!(reason.contains("in column name of type character varying(5)"), "{reason}");
+    assert_eq!(server.sql("SELECT count(*) FROM t"), "1800");
+
+    let statements = server.log()[start..].lines().filter(|line| line.starts_with("levada LOG")).count();
+    assert!(statements < 50, "{statements} statements");
+    let ids = next_id() - first_id;
+    assert!(ids < 250, "{ids} transaction ids");
+    let writers = server.sql("SELECT count(DISTINCT xmin::text) FROM t WHERE id > 0");
+    assert!(writers.parse::<i32>().unwrap() <= 8, "{writers} subtransactions have committed");
+    sink.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_bad_row_spares_rows_that_are_valid_only_together() {
+    let server = Server::start();
+    server.sql(
+        "CREATE TABLE t (id int PRIMARY KEY CHECK (id <> 13), parent int REFERENCES t, rank int UNIQUE DEFERRABLE)",
+    );
+    let mut sink = server.sink(Class::Confluent, &UPSERT);
+    sink.context.tolerate_errors();
+    let node = |offset, id, parent, rank| record(offset, &[int("id", id)], &[int("parent", parent), int("rank", rank)]);
+    let rows = || server.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t");
+
+    // Rows 1 and 2 reference each other, and then they trade their ranks.
+    sink.put(&[node(0, 1, 2, 1), node(1, 13, 13, 0), node(2, 2, 1, 2)]).unwrap();
+    sink.put(&[node(3, 1, 2, 2), node(4, 13, 13, 0), node(5, 2, 1, 1)]).unwrap();
+    assert_eq!(rows(), "(1,2,2) (2,1,1)");
+
+    // The second version of row 3 must not be overtaken by the first, which waits for row 4.
+    sink.put(&[node(6, 3, 4, 3), node(7, 3, 1, 30), node(8, 5, 99, 5), node(9, 4, 1, 4)]).unwrap();
+    assert_eq!(rows(), "(1,2,2) (2,1,1) (3,1,30) (4,1,4)");
+    assert_eq!(reported(&sink), [1, 4, 8]);
+    sink.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn reports_a_row_that_fails_only_when_it_is_repeated() {
+    let server = Server::start();
+    // The batch, its part and the search take two numbers each. The seventh goes to the repetition of the first row.
+    server.sql("CREATE TABLE t (id int CHECK (id <> 2), name text, n serial CHECK (n <> 7))");
+    let mut sink = server.sink(Class::Confluent, &[]);
+    sink.context.tolerate_errors();
+    sink.put(&[row(0, 1, "a"), row(1, 2, "b"), row(2, 3, "c")]).unwrap();
+
+    assert_eq!(reported(&sink), [0, 1]);
+    assert_eq!(server.sql("SELECT string_agg(name, ' ') FROM t"), "c");
+    sink.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn reports_a_character_that_the_database_cannot_store() {
+    let server = Server::start();
+    // The test servers have no `template0` to create such a database from.
+    server.psql("postgres", "UPDATE pg_database SET encoding = pg_char_to_encoding('LATIN1') WHERE datname = 'd'");
+    server.psql("d", "CREATE TABLE t (id int PRIMARY KEY, name text)");
+    let mut sink = server.sink(Class::Confluent, &UPSERT);
+    sink.context.tolerate_errors();
+    sink.put(&[row(0, 1, "\u{e9}"), row(1, 2, "\u{20ac}"), row(2, 3, "{\"a\\\", NULL}"), row(3, 4, "")]).unwrap();
+
+    assert_eq!(reported(&sink), [1]);
+    let reason = &sink.context.reported()[0].1;
+    assert!(reason.contains("22P05") && reason.contains("in column name"), "{reason}");
+    let stored = server.psql("d", "SELECT string_agg(ascii(name) || ':' || length(name), ' ' ORDER BY id) FROM t");
+    assert_eq!(stored, "233:1 123:12 0:0");
+    sink.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
 fn batches_that_fail_leave_no_staging_tables_behind() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, name varchar(5))");

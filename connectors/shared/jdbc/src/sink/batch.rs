@@ -1,5 +1,5 @@
-//! Splits a batch into transactions, and tracks its progress across retries. If the database rejects a row, the transactions are
-//! halved until one holds only that row.
+//! Splits a batch into transactions, and tracks its progress across retries. A driver finds rejected rows within its
+//! transaction. If only a whole transaction can show whether a row is valid, they are halved until one holds only that row.
 
 use super::{
     Settings, claims,
@@ -65,8 +65,8 @@ pub enum Outcome {
         /// The offsets that the transaction stored.
         offsets: Vec<(TopicPartition, i64)>,
     },
-    /// The database rejected a row, and the transaction was rolled back. A driver that isolates invalid rows within the
-    /// transaction never returns this.
+    /// The database rejected a row, and the transaction was rolled back. The driver cannot isolate the row within a
+    /// transaction, as with a deferred foreign key in SQLite.
     Rejected {
         /// The index after the last record.
         end: usize,
