@@ -224,7 +224,7 @@ impl DirectorySettings {
         self.find(|file, metadata| !skip(file) && self.wants(file, metadata))
     }
 
-    /// The files of all tasks in order, with those that are too recent to be read.
+    /// The files of all tasks in order, with those that are too recent to be read, or that [`InputFile::open`] denies.
     pub(super) fn scan_all(&self) -> io::Result<Vec<InputFile>> {
         self.find(|file, _| file.length > 0 && self.wants_name(&file.name))
     }
@@ -248,7 +248,7 @@ impl DirectorySettings {
                     }
                 } else if metadata.is_file() {
                     let file = InputFile::new(&self.input, path, &metadata);
-                    if is_wanted(&file, &metadata) && local_files::check(&file.path).is_ok() {
+                    if is_wanted(&file, &metadata) {
                         files.push(file);
                     }
                 }
@@ -286,17 +286,19 @@ impl DirectorySettings {
     fn wants(&self, file: &InputFile, metadata: &Metadata) -> bool {
         self.wants_name(&file.name)
             && hash(file.name.as_bytes()) % self.tasks == self.task
-            && self.is_complete(file, metadata)
+            && self.may_read(file, metadata)
     }
 
     fn wants_name(&self, name: &str) -> bool {
         !name.ends_with(&self.marker) && !name.starts_with(".levada-") && self.pattern.matches(name).unwrap_or(false)
     }
 
-    fn is_complete(&self, file: &InputFile, metadata: &Metadata) -> bool {
+    /// Whether a file is complete, and connectors may use it. That check takes dozens of system calls, so it is made once.
+    fn may_read(&self, file: &InputFile, metadata: &Metadata) -> bool {
+        let is_allowed = || local_files::check(&file.path).is_ok();
         let age_of = |time: SystemTime| time.elapsed().unwrap_or_default();
         if !self.is_import {
-            return metadata.modified().map(age_of).unwrap_or_default() >= self.minimum_age;
+            return metadata.modified().map(age_of).unwrap_or_default() >= self.minimum_age && is_allowed();
         }
 
         // A copy can have the modification time of its original, but not the time of its last change.
@@ -304,7 +306,12 @@ impl DirectorySettings {
         if file.length == 0 || age < self.minimum_age {
             return false;
         }
-        age >= self.minimum_age.saturating_mul(UNTERMINATED_WAITS) || !file.ends_within_line().unwrap_or(false)
+        if age >= self.minimum_age.saturating_mul(UNTERMINATED_WAITS) {
+            return is_allowed();
+        }
+
+        // Opening the file includes the check.
+        file.ends_within_line().map_or_else(|_| is_allowed(), |is_cut| !is_cut)
     }
 
     fn order(&self, one: &InputFile, other: &InputFile) -> std::cmp::Ordering {
