@@ -7,7 +7,8 @@ use crate::{
 };
 use levada_connector_api::{ErrorKind, SourceBatch, SourceRecord, Value, testkit::SourceRun};
 use levada_connector_file::SpoolDir;
-use std::time::Duration;
+use levada_connector_support::local_files::{self, FilePolicy};
+use std::{os::unix::fs::symlink, time::Duration};
 
 const TABLE: (&str, &str) = ("preset", "table");
 
@@ -108,4 +109,24 @@ fn the_files_before_a_fatal_one_are_sent_and_move_only_with_their_commit() {
     assert_eq!(run.take_error().kind, ErrorKind::Data);
     assert_eq!(spool.files("bad"), ["c.json"]);
     assert_eq!(spool.files("in"), ["d.json"]);
+}
+
+#[test]
+fn a_link_to_a_protected_file_is_neither_read_nor_sampled() {
+    for minimum_age in ["0", "200"] {
+        let world = World::new();
+        world.write("own.csv", "n\n0.5\n");
+        world.write("linked.csv", "n\n1\n");
+        write_files(&world, 1, 1);
+        symlink(world.path("own.csv"), world.path("in/001.csv")).unwrap();
+        symlink(world.path("linked.csv"), world.path("in/002.csv")).unwrap();
+        local_files::install(FilePolicy { protected: vec![world.path("own.csv")], ..FilePolicy::default() });
+
+        let mut run = start(&world, &[TABLE, ("file.minimum.age.ms", minimum_age)]);
+        let cells: Vec<_> = run.take(2).unwrap().iter().map(|record| fields(&record.value)[0].clone()).collect();
+        assert!(cells.contains(&Value::Int64(0)), "{cells:?}");
+        assert!(cells.contains(&Value::Int64(1)), "{cells:?}");
+        run.expect_nothing();
+        assert!(kinds(&run).is_empty());
+    }
 }
