@@ -25,7 +25,7 @@ use crate::{
 use levada_connector_api::{Bytes, Diagnostic, ErrorKind, SourceTaskContext};
 use levada_connector_jdbc::{
     kinds::UNMAPPED_COLUMNS,
-    query::{Batch, Delivery, DeliveryError, IdleCheck, Job, bounded_problems},
+    query::{Batch, Delivery, DeliveryError, IdleCheck, Job, Schedule, bounded_problems},
 };
 use std::sync::{Arc, atomic::Ordering, mpsc::SyncSender};
 use tokio::time::Instant;
@@ -112,6 +112,7 @@ impl Reader {
             obstacles: Obstacles::default(),
         };
         let mut jobs: Vec<_> = jobs.into_iter().map(running).collect();
+        let mut schedule = Schedule::default();
         loop {
             let next = jobs.iter().enumerate().min_by_key(|(_, job)| job.due).map(|(index, job)| (index, job.due));
             let Some((index, due)) = next else { return std::future::pending().await };
@@ -120,7 +121,7 @@ impl Reader {
             let (probe, problems) = (self.probe.clone(), Arc::clone(&self.problems));
             match stall_probe::watched(&probe, &problems, self.poll(index, job)).await {
                 Ok(Poll::Skipped) => {
-                    job.due = Instant::now() + self.settings.poll_interval;
+                    job.due = schedule.next(&job.idle, Instant::now(), self.settings.poll_interval);
                     continue;
                 }
                 Ok(Poll::Full) => drop(job.obstacles.set_gone(None)),
@@ -145,7 +146,7 @@ impl Reader {
                 }
             }
             if !std::mem::take(&mut job.has_more) {
-                job.due = Instant::now() + self.settings.poll_interval;
+                job.due = schedule.next(&job.idle, Instant::now(), self.settings.poll_interval);
             }
             let missed = jobs.iter().flat_map(|job| job.job.problems(&self.settings, self.context.connector()));
             let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.diagnostics(&job.job)));

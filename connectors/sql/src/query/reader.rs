@@ -15,7 +15,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, ConnectorError, Diagnostic};
 use levada_connector_jdbc::query::{
-    Delivery, DeliveryError, IdleCheck, Instant, Job, Numbering, ReaderInput, Upper, bounded_problems,
+    Delivery, DeliveryError, IdleCheck, Instant, Job, Numbering, ReaderInput, Schedule, Upper, bounded_problems,
 };
 use std::{cell::RefCell, mem};
 use tokio::time;
@@ -49,6 +49,7 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
     };
     let mut jobs: Vec<_> = mem::take(&mut input.jobs).into_iter().map(running).collect();
     let (mut kept, mut innodb_ids) = (None, None);
+    let mut schedule = Schedule::default();
     loop {
         let Some((index, running)) = jobs.iter_mut().enumerate().min_by_key(|(_, running)| running.due) else {
             return std::future::pending().await;
@@ -65,7 +66,10 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
         };
         match read.await {
             Ok(None) => {}
-            Ok(connection) => (kept, running.due) = (connection, time::Instant::now() + input.settings.poll_interval),
+            Ok(connection) => {
+                kept = connection;
+                running.due = schedule.next(&running.idle, time::Instant::now(), input.settings.poll_interval);
+            }
             Err(Error::Replaced(path)) => {
                 input.context.warn(&format!(
                     "{} was deleted or replaced; the task continues at its offsets in the new file",

@@ -8,6 +8,8 @@
 //! by a full poll, as early as without this check, and only a full poll reads rows or moves the position.
 
 use super::{Cells, Clauses, Job, Mode, Settings, cutoff};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// A database's SQL for the signs of a target, which it calls `_q`.
 #[derive(Debug)]
@@ -109,6 +111,26 @@ impl IdleCheck {
     }
 }
 
+/// Schedules the polls of a task's targets. Idle ones share a time, because waking the task and the server for each would cost
+/// more than its statement.
+#[derive(Debug, Default)]
+pub struct Schedule {
+    idle_due: Option<Instant>,
+}
+
+impl Schedule {
+    /// When to poll a target again whose poll has ended `now`. That is at most `interval` later.
+    pub fn next(&mut self, check: &IdleCheck, now: Instant, interval: Duration) -> Instant {
+        if !matches!(check.state, State::Idle(_)) {
+            return now + interval;
+        }
+
+        let due = self.idle_due.filter(|due| *due > now).unwrap_or(now + interval);
+        self.idle_due = Some(due);
+        due
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,6 +167,21 @@ mod tests {
             assert!(!check.is_idle(vec![Some("1".into()), Some("x".into())]));
             check.polled(Some("a".to_owned()));
         }
+    }
+
+    #[test]
+    fn only_idle_targets_share_their_time() {
+        let mut idle = after_one_poll();
+        idle.is_idle(quiet("x"));
+        idle.polled(Some("a".to_owned()));
+
+        let start = Instant::now();
+        let mut schedule = Schedule::default();
+        let mut next = |check: &IdleCheck, seconds| {
+            let due = schedule.next(check, start + Duration::from_secs(seconds), Duration::from_secs(5));
+            (due - start).as_secs()
+        };
+        assert_eq!([next(&idle, 0), next(&idle, 2), next(&after_one_poll(), 3), next(&idle, 6)], [5, 5, 8, 11]);
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub(super) use connector::QuerySource;
 pub use delivery::{Delivery, DeliveryError};
 pub use driver::{Pending, QueryDriver, ReaderInput, Sample};
 pub use fingerprint::Identity;
-pub use idle::{IdleCheck, Signs};
+pub use idle::{IdleCheck, Schedule, Signs};
 pub use instant::Instant;
 pub use job::{Job, Surveyed, bounded_problems};
 pub use last_row::{may_be_same_row, row_digest};
