@@ -1,9 +1,10 @@
 //! Writes records one at a time inside the server, to find all that it rejects in a few round trips.
 //!
 //! One PL/pgSQL block, `search.sql`, gets the records as data, and has the statements for each of their shapes. It writes
-//! records in one subtransaction until one fails, and then repeats the valid ones outside it. So a rejected record costs one
-//! transaction id, and at most two subtransactions of a search stay in the transaction. A subtransaction for each record would
-//! overflow the server's cache of 64, which slows down all sessions and standbys until the commit.
+//! records in one subtransaction until one fails, and then repeats that *run* of valid ones outside it, in one statement if it
+//! can. So a rejected record costs one transaction id, and at most two subtransactions of a search stay in the transaction.
+//! A subtransaction for each record would overflow the server's cache of 64, which slows down all sessions and standbys
+//! until the commit.
 
 use super::{
     deferred::RowKey,
@@ -20,7 +21,7 @@ use crate::{
     violation::{Objects, Violation},
 };
 use serde::Deserialize;
-use std::{collections::HashMap, fmt::Write as _, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
 const ACTION: &str = "the invalid records can't be found with a PL/pgSQL block";
 /// Describes the failure of a deferred constraint.
@@ -28,7 +29,9 @@ pub(super) const CHECK_ACTION: &str = "a check at the end of the batch fails";
 /// Checks the deferred constraints.
 pub(super) const CHECK: &str = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED";
 /// The index of a record's first value in its array.
-const FIRST_VALUE: usize = 3;
+const FIRST_VALUE: usize = 4;
+/// The records of a run, whose arrays are `r.cells`. The offset keeps each from being parsed for every value.
+const FROM_RUN: &str = " FROM (SELECT u.record::text[] AS cells FROM unnest(levada_run) AS u (record) OFFSET 0) AS r";
 
 /// Which failures hold a record back for another round, together with the later records for its row.
 #[derive(Clone, Copy, Debug)]
@@ -111,6 +114,8 @@ enum Form {
 struct Branch {
     action: String,
     writes: String,
+    /// The statements for a run of records. Empty if each needs its own.
+    run_writes: String,
     /// Tests each value against the type of its column.
     probes: String,
 }
@@ -120,13 +125,14 @@ impl Branch {
         let mut branch = Self { action: write::action(rows), ..Self::default() };
         let mut first = FIRST_VALUE;
         for group in groups {
-            let value = |place: usize| match form {
-                Form::Ascii => format!("levada_cells[{}]", first + place),
-                Form::Hex => format!("convert_from(decode(levada_cells[{}], 'hex'), 'UTF8')", first + place),
+            let value_in = |array: &str, place: usize| match form {
+                Form::Ascii => format!("{array}[{}]", first + place),
+                Form::Hex => format!("convert_from(decode({array}[{}], 'hex'), 'UTF8')", first + place),
             };
-            for sql in group.statements_for_one_row(rows, value) {
-                let sql = sql.strip_prefix("SELECT ").map_or_else(|| sql.clone(), |query| format!("PERFORM {query}"));
-                let _ = writeln!(branch.writes, "{sql};");
+            let value = |place| value_in("levada_cells", place);
+            branch.writes += &plpgsql(&group.statements(rows, value, ""));
+            if groups.len() == 1 {
+                branch.run_writes = plpgsql(&group.statements(rows, |place| value_in("r.cells", place), FROM_RUN));
             }
 
             let columns = group.columns.iter().filter_map(|column| rows.table.columns.get(*column));
@@ -135,6 +141,15 @@ impl Branch {
         }
         branch
     }
+}
+
+/// The statements as PL/pgSQL, which has its own word for a query whose result is discarded.
+fn plpgsql(statements: &[String]) -> String {
+    let statement = |sql: &String| match sql.strip_prefix("SELECT ") {
+        Some(query) => format!("PERFORM {query};\n"),
+        None => format!("{sql};\n"),
+    };
+    statements.iter().map(statement).collect()
 }
 
 /// Reads a value as its column would. A plain cast would truncate a string that is too long.
@@ -147,7 +162,7 @@ fn probe(column: &Column, value: &str) -> String {
     };
 
     let description = literal(&format!("{name} of type {declared}"));
-    format!("IF {value} IS NOT NULL THEN levada_probed := {description}; PERFORM {query}; END IF;\n")
+    format!("levada_probed := {description}; IF {value} IS NOT NULL THEN PERFORM {query}; END IF;\n")
 }
 
 /// Records that are written in the order in which they were added.
@@ -158,28 +173,43 @@ pub(super) struct Search {
     branches: Vec<Branch>,
     /// The branch of each record.
     records: Vec<usize>,
-    /// The number of the first record for each row.
-    rows: HashMap<RowKey, usize>,
+    /// The numbers of the first and the last record for each row.
+    rows: HashMap<RowKey, (usize, usize)>,
+    /// The number of the first record from which one statement can write all records so far.
+    run_start: usize,
     /// The elements of the array of records, each after a comma.
     data: Vec<u8>,
 }
 
 impl Search {
-    /// Adds the step of one record.
-    pub(super) fn add(&mut self, step: &Step, key: Option<RowKey>) {
+    /// Adds the step of one record. Without an exact key, it shares no statement with other records.
+    pub(super) fn add(&mut self, step: &Step, key: Option<RowKey>, has_exact_key: bool) {
         let mut values = Vec::new();
         let branch = match step {
             Step::Rows(rows) => self.add_row(rows, &mut values),
             Step::Truncate(table) | Step::Clear(table) => self.branch(Shape::Truncate { table: table.oid }, || {
                 let (action, sql) = step.emptying(table);
-                Branch { action, writes: sql + ";", probes: String::new() }
+                Branch { action, writes: sql + ";", ..Branch::default() }
             }),
         };
+
+        let number = self.records.len() + 1;
+        let has_same_shape = self.records.last() == Some(&branch);
+        if !has_same_shape || !has_exact_key || self.branches[branch].run_writes.is_empty() {
+            self.run_start = number;
+        }
         self.records.push(branch);
 
-        let number = self.records.len();
-        let row = key.map_or(number, |key| *self.rows.entry(key).or_insert(number));
-        let record = [format!("{{{branch},{row}").as_bytes(), &values, b"}"].concat();
+        let mut row = number;
+        if let Some(key) = key {
+            let (first, last) = self.rows.entry(key).or_insert((number, 0));
+            // One statement cannot change a row twice.
+            self.run_start = self.run_start.max(*last + 1);
+            *last = number;
+            row = *first;
+        }
+
+        let record = [format!("{{{branch},{row},{}", self.run_start).as_bytes(), &values, b"}"].concat();
         self.data.push(b',');
         push_element(CellText::Text(&record), &mut self.data);
     }
@@ -253,6 +283,7 @@ impl Search {
              CASE levada_cells[1]::int {} END CASE; {check}",
             cases(|branch| &branch.writes)
         );
+        let write_run = format!("CASE levada_cells[1]::int {} END CASE; {check}", cases(|branch| &branch.run_writes));
         let note_failure = format!(
             include_str!("search_failure.sql"),
             probes = cases(|branch| &branch.probes),
@@ -264,6 +295,12 @@ impl Search {
         let codes = ROW_CLASSES.iter().map(|class| format!("{class}000")).chain(ROW_CODES.map(str::to_owned));
         let row_errors = codes.map(|code| format!("SQLSTATE '{code}'")).collect::<Vec<_>>().join(" OR ");
 
-        format!(include_str!("search.sql"), write = write, note_failure = note_failure, row_errors = row_errors)
+        format!(
+            include_str!("search.sql"),
+            write = write,
+            write_run = write_run,
+            note_failure = note_failure,
+            row_errors = row_errors
+        )
     }
 }

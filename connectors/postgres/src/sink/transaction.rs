@@ -272,7 +272,7 @@ impl Transaction<'_, '_, '_> {
         let mut search = Search::default();
         for at in &part {
             for step in self.steps(&[*at]) {
-                search.add(&step, self.row_key(*at));
+                search.add(&step, self.row_key(*at), self.planned[*at].has_exact_key());
             }
         }
         let session = &self.connection.session;

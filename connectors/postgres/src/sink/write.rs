@@ -73,10 +73,11 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// The statements for one row. `value` gives the expression for the text of the column at an index of `columns`.
-    pub(super) fn statements_for_one_row(&self, rows: &Rows, value: impl Fn(usize) -> String) -> Vec<String> {
+    /// The statements for the rows of a query. `value` gives the expression for the text of the column at an index of `columns`,
+    /// and `from` is the query's `FROM` clause, if it has one.
+    pub(super) fn statements(&self, rows: &Rows, value: impl Fn(usize) -> String, from: &str) -> Vec<String> {
         let layout = StatementLayout { rows, columns: &self.columns };
-        layout.checked_statements(self.verb, &layout.one_row(value), true)
+        layout.checked_statements(self.verb, &layout.select(value, from), true)
     }
 }
 
@@ -172,11 +173,12 @@ impl StatementLayout<'_> {
         format!("unnest({}) AS s({})", arrays.join(", "), names.join(", "))
     }
 
-    /// A source of one row with the types of a staging table. The offset makes the server cast the values even if no row of
-    /// the table matches, as it does for the other sources.
-    fn one_row(&self, value: impl Fn(usize) -> String) -> String {
+    /// A source with the types of a staging table. The offset makes the server cast the values even if no row of the table
+    /// matches, as it does for the other sources.
+    fn select(&self, value: impl Fn(usize) -> String, from: &str) -> String {
         let cast = |(at, column): (usize, &usize)| format!("{}::{} AS c{at}", value(at), self.kind(*column));
-        format!("(SELECT {} OFFSET 0) AS s", self.columns.iter().enumerate().map(cast).collect::<Vec<_>>().join(", "))
+        let list: Vec<_> = self.columns.iter().enumerate().map(cast).collect();
+        format!("(SELECT {}{from} OFFSET 0) AS s", list.join(", "))
     }
 
     fn matches(&self, staged: bool) -> String {
@@ -384,7 +386,7 @@ impl Writer<'_> {
 
         // Planning the upsert checks its privileges and its unique index. It also takes the lock that keeps the table's
         // definition as the next statement reads it. Both are pipelined, and the server responds in order.
-        let upsert = layout.statements(Verb::Upsert, &layout.one_row(|_| "NULL".to_owned()), true).concat();
+        let upsert = layout.statements(Verb::Upsert, &layout.select(|_| "NULL".to_owned(), ""), true).concat();
         let begin = format!("EXPLAIN {upsert}; SAVEPOINT levada_load");
         let has_same_effect = first_load::has_same_effect(session, &action, table, layout.columns);
         let (begun, has_same_effect) = futures_util::future::join(session.run(&action, &begin), has_same_effect).await;

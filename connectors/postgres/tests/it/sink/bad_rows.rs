@@ -111,6 +111,46 @@ fn a_bad_row_spares_rows_that_are_valid_only_together() {
 
 #[levada_server_test::needs_server]
 #[test]
+fn the_changes_between_bad_rows_keep_their_order() {
+    let server = Server::start();
+    server.sql("CREATE TABLE t (id int PRIMARY KEY, name text CHECK (name <> 'bad'))");
+
+    // The runs of valid records have 2, 3 or 4 versions of three rows.
+    let is_bad = |offset: i64| [2, 6, 11].contains(&(offset % 12));
+    let name = |offset: i64| if is_bad(offset) { "bad".to_owned() } else { offset.to_string() };
+    for mode in ["upsert", "update"] {
+        server.sql("DELETE FROM t; INSERT INTO t VALUES (0), (1), (2)");
+        let mut sink = server.sink(Class::Confluent, &[("insert.mode", mode), UPSERT[1]]);
+        sink.context.tolerate_errors();
+        sink.put(&(0..24).map(|offset| row(offset, (offset % 3) as i32, &name(offset))).collect::<Vec<_>>()).unwrap();
+
+        assert_eq!(reported(&sink), [2, 6, 11, 14, 18, 23], "{mode}");
+        assert_eq!(server.sql("SELECT string_agg(name, ' ' ORDER BY id) FROM t"), "21 22 20", "{mode}");
+        sink.stop();
+    }
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn repeats_rows_one_at_a_time_if_their_statement_is_rejected() {
+    let server = Server::start();
+    server.sql(
+        "CREATE TABLE t (id int CHECK (id <> 2), name text);
+         CREATE FUNCTION one_row() RETURNS trigger LANGUAGE plpgsql AS
+           $$ BEGIN IF (SELECT count(*) FROM added) > 1 THEN RAISE 'too many'; END IF; RETURN NULL; END $$;
+         CREATE TRIGGER one_row AFTER INSERT ON t REFERENCING NEW TABLE AS added EXECUTE FUNCTION one_row()",
+    );
+    let mut sink = server.sink(Class::Confluent, &[]);
+    sink.context.tolerate_errors();
+    sink.put(&[row(0, 0, "a"), row(1, 1, "b"), row(2, 2, "c"), row(3, 3, "d")]).unwrap();
+
+    assert_eq!(reported(&sink), [2]);
+    assert_eq!(server.sql("SELECT string_agg(name, ' ' ORDER BY id) FROM t"), "a b d");
+    sink.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
 fn reports_a_row_that_fails_only_when_it_is_repeated() {
     let server = Server::start();
     // The batch, its part and the search take two numbers each. The seventh goes to the repetition of the first row.
