@@ -36,10 +36,16 @@ fn srid(wkb: &[u8]) -> Option<i32> {
     (word(1)? & 0x2000_0000 != 0).then(|| word(5))?.map(|srid| srid as i32)
 }
 
-/// Decodes hexadecimal digits.
+/// Decodes hexadecimal digits. The `hex` crate branches on each digit, which a processor cannot predict in binary data.
 pub(super) fn hex(text: &[u8]) -> Option<Bytes> {
-    let mut bytes = vec![0; text.len() / 2];
-    hex::decode_to_slice(text, &mut bytes).ok()?;
+    let (pairs, []) = text.as_chunks::<2>() else { return None };
+    if !text.iter().fold(true, |is_valid, digit| is_valid & digit.is_ascii_hexdigit()) {
+        return None;
+    }
+
+    // Only letters have the bit 0x40, and their low bits count from one.
+    let value = |digit: u8| (digit & 0x0f) + 9 * (digit >> 6);
+    let bytes: Vec<u8> = pairs.iter().map(|[high, low]| value(*high) << 4 | value(*low)).collect();
     Some(bytes.into())
 }
 
@@ -63,5 +69,8 @@ mod tests {
         let Value::Struct(value) = postgis(text, &Arc::new(schemas::geometry("Geometry"))).unwrap() else { panic!() };
         assert_eq!(value.values[1], Value::Int32(4326));
         assert!(hex(b"0g").is_none() && hex(b"0").is_none());
+        for pair in (0..=u16::MAX).map(u16::to_be_bytes) {
+            assert_eq!(hex(&pair), hex::decode(pair).ok().map(Bytes::from));
+        }
     }
 }
