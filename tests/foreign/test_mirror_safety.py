@@ -196,7 +196,7 @@ def test_a_mirror_of_the_same_name_on_another_node_leaves_the_offsets_alone(serv
         second.source.sql(KEYED.format(t="tickets"))
         create(first, 0)
         if kind == "sqlite":
-            assert "choose another name" in create(second, 1)
+            assert "choose another name" in create(second, 2)
         else:
             before = target.warehouse.load("public.orders").properties
             create(second, 0)

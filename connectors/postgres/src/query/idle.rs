@@ -48,5 +48,5 @@ pub(super) fn statement(settings: &Settings, job: &Job, keys: &Keys, identity: V
     let row = if settings.has_fingerprints { "hashtext(ROW(_q.*)::text)".to_owned() } else { id.clone() };
     let time = Time::new(keys, &settings.zone, settings.utc);
     let new_rows = statement::conditions(settings.mode, &time, job.position, Upper::Open);
-    Signs { new_rows, id, row, catalog }.statement(settings, job)
+    Signs { new_rows, id, row, selects_row_first: settings.has_fingerprints, catalog }.statement(settings, job)
 }

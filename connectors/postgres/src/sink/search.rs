@@ -28,6 +28,8 @@ const ACTION: &str = "the invalid records can't be found with a PL/pgSQL block";
 pub(super) const CHECK_ACTION: &str = "a check at the end of the batch fails";
 /// Checks the deferred constraints.
 pub(super) const CHECK: &str = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED";
+/// The server compiles statements for each shape, and for each of its columns (invariant 9).
+const MAX_SHAPES: usize = 64;
 /// The index of a record's first value in its array.
 const FIRST_VALUE: usize = 4;
 /// The records of a run, whose arrays are `r.cells`. The offset keeps each from being parsed for every value.
@@ -165,6 +167,18 @@ fn probe(column: &Column, value: &str) -> String {
     format!("levada_probed := {description}; IF {value} IS NOT NULL THEN PERFORM {query}; END IF;\n")
 }
 
+/// Whether a statement finds its row by columns that are not known to have an index.
+fn may_scan(rows: &Rows, verb: Verb) -> bool {
+    let is_key = |name: &String| rows.keys.iter().any(|key| rows.table.columns[*key].name == *name);
+    match verb {
+        Verb::Insert | Verb::Upsert => false,
+        Verb::DeleteEqual => true,
+        Verb::Update | Verb::Delete | Verb::UpdateThenInsert => {
+            !rows.table.strict_keys.iter().any(|unique| unique.iter().all(is_key))
+        }
+    }
+}
+
 /// Records that are written in the order in which they were added.
 #[derive(Default)]
 pub(super) struct Search {
@@ -177,6 +191,8 @@ pub(super) struct Search {
     rows: HashMap<RowKey, (usize, usize)>,
     /// The number of the first record from which one statement can write all records so far.
     run_start: usize,
+    /// Whether a record's statement may read its whole table.
+    has_scans: bool,
     /// The elements of the array of records, each after a comma.
     data: Vec<u8>,
 }
@@ -214,9 +230,16 @@ impl Search {
         push_element(CellText::Text(&record), &mut self.data);
     }
 
+    /// Whether it takes less work than writing the halves of its records.
+    pub(super) fn is_cheap(&self) -> bool {
+        self.records.len() <= 1 || (!self.has_scans && self.branches.len() <= MAX_SHAPES)
+    }
+
     /// Appends each value after a comma, and returns the index of the branch.
     fn add_row(&mut self, rows: &Rows, values: &mut Vec<u8>) -> usize {
         let groups = write::groups(rows);
+        self.has_scans |= groups.iter().any(|group| may_scan(rows, group.verb));
+
         let mut cells = Vec::new();
         for group in &groups {
             cells.extend(group.columns.iter().map(|column| (group.verb, rows.cell(group.rows[0], *column))));

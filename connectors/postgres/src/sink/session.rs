@@ -69,6 +69,8 @@ pub(super) struct Session {
     pub lacks_replica_role: bool,
     /// Whether the user may create temporary tables.
     pub may_stage: bool,
+    /// Whether the user may run PL/pgSQL blocks.
+    pub may_run_blocks: bool,
 }
 
 impl Drop for Session {
@@ -115,13 +117,18 @@ impl Session {
                 pooled: None,
                 lacks_replica_role: false,
                 may_stage: false,
+                may_run_blocks: false,
             };
-            let query =
-                format!("SELECT {}, pg_backend_pid(), has_database_privilege(current_database(), 'TEMP')", Role::SQL);
+            let query = format!(
+                "SELECT {}, pg_backend_pid(), has_database_privilege(current_database(), 'TEMP'), \
+                 (SELECT has_language_privilege(oid, 'USAGE') FROM pg_catalog.pg_language WHERE lanname = 'plpgsql')",
+                Role::SQL
+            );
             let rows = session.rows("the server's role can't be read", &query).await?;
             let field = |index: usize| rows.first().and_then(|row| row.get(index));
             session.pid = field(1).and_then(|pid| pid.parse().ok()).unwrap_or(0);
             session.may_stage = field(2) == Some("t");
+            session.may_run_blocks = field(3) == Some("t");
             Ok((session, Role::parse(field(0))))
         })
         .await

@@ -1,5 +1,6 @@
 //! Writes records in one transaction, grouped by table. If the server rejects a row, the records are written again in
-//! parts. A [`Search`] finds the invalid records of each part that fails, and the rest are committed.
+//! parts. A [`Search`] finds the invalid records of each part that fails, and the rest are committed. A part that does not suit
+//! a search is halved first.
 
 use super::{
     append::Append,
@@ -254,32 +255,63 @@ impl Transaction<'_, '_, '_> {
     }
 
     /// Writes records together, or else one at a time. Those that fail are held back or reported.
-    async fn write_part(&mut self, mut part: Vec<usize>, holds: Holds, held: &mut Deferred) -> Result<(), Failure> {
-        if self.batch.is_cancelled() {
-            return Err(ConnectorError::cancelled().into());
-        }
+    async fn write_part(&mut self, part: Vec<usize>, holds: Holds, held: &mut Deferred) -> Result<(), Failure> {
+        let mut parts = vec![part];
+        while let Some(mut part) = parts.pop() {
+            if self.batch.is_cancelled() {
+                return Err(ConnectorError::cancelled().into());
+            }
 
-        // The changes to one row stay in order, so each waits for the previous one.
-        part.retain(|at| !held.waits(*at, || self.row_key(*at)));
-        if part.is_empty() {
-            return Ok(());
+            // The changes to one row stay in order, so each waits for the previous one.
+            part.retain(|at| !held.waits(*at, || self.row_key(*at)));
+            if part.is_empty() {
+                continue;
+            }
+            let Some(rejection) = self.attempt(&part, holds).await? else {
+                held.progress();
+                continue;
+            };
+
+            let session = &self.connection.session;
+            let rejections = match self.search(&part) {
+                Some(search) => search.run(session, self.database.settings.defer, holds).await?,
+                None if part.len() == 1 => vec![Some(rejection)],
+                None => {
+                    let later = part.split_off(part.len() / 2);
+                    parts.extend([later, part]);
+                    continue;
+                }
+            };
+
+            // No record is reported if an altered table may be the cause.
+            self.versions.verify(session).await?;
+            self.settle(part, rejections, held)?;
         }
-        if self.attempt(&part).await? {
-            held.progress();
-            return Ok(());
+        Ok(())
+    }
+
+    /// The search among some records, unless the user may not run it, or it would cost more than halving them.
+    fn search(&self, part: &[usize]) -> Option<Search> {
+        if !self.connection.session.may_run_blocks {
+            return None;
         }
 
         let mut search = Search::default();
-        for at in &part {
+        for at in part {
             for step in self.steps(&[*at]) {
                 search.add(&step, self.row_key(*at), self.planned[*at].has_exact_key());
             }
         }
-        let session = &self.connection.session;
-        let rejections = search.run(session, self.database.settings.defer, holds).await?;
-        // No record is reported if an altered table may be the cause.
-        self.versions.verify(session).await?;
+        search.is_cheap().then_some(search)
+    }
 
+    /// Holds back or reports each record that has a rejection.
+    fn settle(
+        &mut self,
+        part: Vec<usize>,
+        rejections: Vec<Option<Rejection>>,
+        held: &mut Deferred,
+    ) -> Result<(), Failure> {
         for (at, rejection) in part.into_iter().zip(rejections) {
             if held.waits(at, || self.row_key(at)) {
                 continue;
@@ -319,24 +351,28 @@ impl Transaction<'_, '_, '_> {
         self.planned[at].row_key(&self.database.placeholder)
     }
 
-    /// Writes some records under a savepoint. Returns false, with nothing written, if the server rejects one.
-    async fn attempt(&mut self, part: &[usize]) -> Result<bool, Failure> {
+    /// Writes some records under a savepoint. If the server rejects one, nothing is written.
+    async fn attempt(&mut self, part: &[usize], holds: Holds) -> Result<Option<Rejection>, Failure> {
         let parts = self.steps(part);
         let Connection { session, stages, loads } = &mut *self.connection;
         session.run("a savepoint can't be created", "SAVEPOINT levada").await?;
 
         let mut written = run(Writer { session, stages, loads, copy: false, queue: None }, &parts).await;
-        if written.is_ok() && self.database.settings.defer {
+        let checks_deferred = written.is_ok() && self.database.settings.defer;
+        if checks_deferred {
             written = session.run(CHECK_ACTION, CHECK).await;
         }
 
-        let (sql, is_written) = match written {
-            Ok(()) => ("RELEASE levada", true),
-            Err(error) if classify(&error) == ErrorClass::Row => ("ROLLBACK TO levada; RELEASE levada", false),
+        let (sql, rejection) = match written {
+            Ok(()) => ("RELEASE levada", None),
+            Err(error) if classify(&error) == ErrorClass::Row => {
+                let is_held = checks_deferred && holds.deferred;
+                ("ROLLBACK TO levada; RELEASE levada", Some(Rejection { error, culprit: None, is_held }))
+            }
             Err(error) => return Err(error.into()),
         };
         session.run("a savepoint can't be used", sql).await?;
-        Ok(is_written)
+        Ok(rejection)
     }
 }
 

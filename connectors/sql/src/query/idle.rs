@@ -51,5 +51,6 @@ pub(super) fn statement(select: &Select<'_>, job: &Job, identity: Vec<String>) -
     let row = format!("CONCAT_WS(' ', {})", parts.join(", "));
 
     let new_rows = select.clauses(job.position, Upper::Open, Readable::All);
-    Signs { new_rows, id, row, catalog }.statement(settings, job)
+    // `SELECT *` would lack an invisible column, and SQLite's `rowid`.
+    Signs { new_rows, id, row, selects_row_first: false, catalog }.statement(settings, job)
 }

@@ -87,6 +87,45 @@ fn many_bad_rows_take_few_statements_and_subtransactions() {
 
 #[levada_server_test::needs_server]
 #[test]
+fn a_bad_row_does_not_cost_a_scan_for_each_record() {
+    let server = Server::start();
+    server.sql(
+        "CREATE TABLE t (id int, name text CHECK (name <> 'bad')); INSERT INTO t SELECT generate_series(0, 499);
+         CREATE SEQUENCE scans;
+         CREATE FUNCTION count_scan() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM nextval('scans'); RETURN NULL; END $$;
+         CREATE TRIGGER count_scan BEFORE UPDATE ON t EXECUTE FUNCTION count_scan()",
+    );
+    let mut sink = server.sink(Class::Confluent, &[("insert.mode", "update"), UPSERT[1]]);
+    sink.context.tolerate_errors();
+    let name = |id: i32| if id == 300 { "bad" } else { "fine" };
+    sink.put(&(0..500).map(|id| row(id.into(), id, name(id))).collect::<Vec<_>>()).unwrap();
+
+    assert_eq!(reported(&sink), [300]);
+    assert_eq!(server.sql("SELECT count(name) FROM t"), "499");
+    let scans = server.sql("SELECT last_value FROM scans");
+    assert!(scans.parse::<i32>().unwrap() < 25, "{scans} scans");
+    sink.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn finds_bad_rows_without_the_permission_to_run_blocks() {
+    let server = Server::start();
+    server.sql(
+        "CREATE ROLE plain LOGIN; GRANT CREATE ON SCHEMA public TO plain; REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC;
+         CREATE TABLE t (id int PRIMARY KEY CHECK (id % 7 <> 3), name text); GRANT ALL ON t TO plain",
+    );
+    let mut sink = server.sink(Class::Confluent, &[("connection.user", "plain"), UPSERT[0], UPSERT[1]]);
+    sink.context.tolerate_errors();
+    sink.put(&(0..20).map(|id| row(id.into(), id, "a")).collect::<Vec<_>>()).unwrap();
+
+    assert_eq!(reported(&sink), [3, 10, 17]);
+    assert_eq!(state(&server), "17 160");
+    sink.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
 fn a_bad_row_spares_rows_that_are_valid_only_together() {
     let server = Server::start();
     server.sql(

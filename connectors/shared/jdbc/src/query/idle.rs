@@ -20,6 +20,8 @@ pub struct Signs {
     pub id: String,
     /// An expression that changes with a row's id, and with each value that a poll compares.
     pub row: String,
+    /// Whether `row` is evaluated over `SELECT *` of the found row, because the server would evaluate it before a sort.
+    pub selects_row_first: bool,
     /// Expressions for the identity, the counter, and whatever else the last full poll has depended on.
     pub catalog: Vec<String>,
 }
@@ -32,12 +34,17 @@ impl Signs {
             return None;
         }
 
-        let Self { new_rows, id, row, catalog } = self;
+        let Self { new_rows, id, row, selects_row_first, catalog } = self;
         let from = &job.target.from;
         let mut signs = vec![format!("(SELECT 1 FROM {from} AS _q{new_rows} LIMIT 1)")];
         if settings.mode == Mode::Incrementing {
             let end = |order| {
-                format!("(SELECT {row} FROM {from} AS _q WHERE {id} IS NOT NULL ORDER BY {id} {order} LIMIT 1)")
+                let found = format!("FROM {from} AS _q WHERE {id} IS NOT NULL ORDER BY {id} {order} LIMIT 1");
+                if selects_row_first {
+                    format!("(SELECT {row} FROM (SELECT * {found}) AS _q)")
+                } else {
+                    format!("(SELECT {row} {found})")
+                }
             };
             // The last row of a table is also compared with its counter.
             if settings.has_fingerprints || job.target.table.is_some() {
