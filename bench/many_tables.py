@@ -68,7 +68,7 @@ def server_cpu_seconds(server: Any) -> float:
     fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     total = sum(int(field) for field in fields[11:15]) / os.sysconf("SC_CLK_TCK")
     for child in pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        with contextlib.suppress(OSError):
             total += cpu_seconds(int(child))
     return total
 

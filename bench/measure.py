@@ -1,8 +1,10 @@
 """What every bench needs: daemons, the Apache peer, processes' CPU and memory, and one way to print a figure."""
 import contextlib
+import ctypes
 import json
 import os
 import pathlib
+import resource
 import shutil
 import statistics
 import subprocess
@@ -17,6 +19,7 @@ import levada  # noqa: E402
 WORK = pathlib.Path(os.environ.get("LEVADA_BENCH_DIR", ROOT / "target/bench")).resolve()
 PEER = ROOT / "target/peers/kafka"
 TICKS = os.sysconf("SC_CLK_TCK")
+LIBC = ctypes.CDLL(None)
 # For sections that compare with at-least-once peers, or count records by end offsets.
 AT_LEAST_ONCE = "exactly.once.source.support=disabled"
 
@@ -25,9 +28,18 @@ def cpu_seconds(*pids):
     """User and system time the processes have used so far."""
     total = 0.0
     for pid in pids:
-        fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-        total += (int(fields[11]) + int(fields[12])) / TICKS
+        # /proc counts in steps of 10 ms, which is too coarse for one command or one table.
+        clock = ctypes.c_int()
+        if error := LIBC.clock_getcpuclockid(int(pid), ctypes.byref(clock)):
+            raise OSError(error, os.strerror(error))
+        total += time.clock_gettime(clock.value)
     return total
+
+
+def commands_cpu_seconds() -> float:
+    """That of this process's children that have ended."""
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return children.ru_utime + children.ru_stime
 
 
 def with_children(pid: int) -> list[int]:

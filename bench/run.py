@@ -24,6 +24,7 @@ import csv_import  # noqa: E402
 import csv_source  # noqa: E402
 import expressions  # noqa: E402
 import external  # noqa: E402
+import feature_costs  # noqa: E402
 import files  # noqa: E402
 import http_sink  # noqa: E402
 import iceberg  # noqa: E402
@@ -44,12 +45,14 @@ import scaling  # noqa: E402
 import sessions  # noqa: E402
 import shapes  # noqa: E402
 import source_fetch  # noqa: E402
+import streaming  # noqa: E402
 import streams  # noqa: E402
 import subscription  # noqa: E402
 import three_nodes  # noqa: E402
 import tiered  # noqa: E402
 import tls  # noqa: E402
 import transactions  # noqa: E402
+import unit_costs  # noqa: E402
 import verify  # noqa: E402
 import verify_costs  # noqa: E402
 from measure import levada  # noqa: E402
@@ -61,7 +64,7 @@ SECTIONS = {"pipeline": pipeline, "scaling": scaling, "sessions": sessions, "rec
             "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch,
             "mysql": mysql_source, "tables": many_tables, "tiered": tiered, "checkpoints": checkpoints, "mirror": subscription,
             "rekey": rekey, "shapes": shapes, "verify-costs": verify_costs, "audit": audit, "age": age, "catalog": catalog,
-            "past": past, "page": page}
+            "past": past, "page": page, "streaming": streaming, "unit-costs": unit_costs, "feature-costs": feature_costs}
 
 
 def main():
@@ -105,6 +108,13 @@ def main():
     parser.add_argument("--age-size", type=float, default=1.0, help="factor for their numbers of tables, rows and small commits")
     parser.add_argument("--catalog-tables", type=int, default=10_000, help="tables of the catalog section")
     parser.add_argument("--page-tables", type=int, default=10_000, help="tables of the page section")
+    parser.add_argument("--streaming-parts", nargs="+", choices=list(streaming.PARTS), default=list(streaming.PARTS), help="rows of streaming")
+    parser.add_argument("--streaming-size", type=float, default=1.0, help="factor for its numbers of changes")
+    parser.add_argument("--units", nargs="+", choices=list(unit_costs.ROWS), default=list(unit_costs.ROWS), help="rows of unit-costs")
+    parser.add_argument("--unit-size", type=float, default=1.0, help="factor for its numbers of changes, files, tables, versions and rows")
+    parser.add_argument("--features", nargs="+", choices=feature_costs.ROWS, default=feature_costs.ROWS, help="rows of feature-costs")
+    parser.add_argument("--feature-inputs", nargs="+", choices=list(feature_costs.INPUTS), default=list(feature_costs.INPUTS), help="its inputs")
+    parser.add_argument("--feature-size", type=float, default=1.0, help="factor for their numbers of tables, changes and rows")
     parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave out the peers, and the last release in the shapes and age sections")
     options = parser.parse_args()
     profile = levada.BINARY.parent.name

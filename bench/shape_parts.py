@@ -1,4 +1,4 @@
-"""The databases and the node of the shapes section, and what they can count."""
+"""The databases and the node of the sections that run a pipeline, and what they can count."""
 import contextlib
 import dataclasses
 import functools
@@ -17,7 +17,7 @@ import pyarrow.parquet
 import requests
 
 from counted_disk import DiskCounters, counted_disk
-from measure import ROOT, TICKS, WORK, connect, cpu_seconds, fresh, levada
+from measure import ROOT, TICKS, WORK, connect, cpu_seconds, family_usage, fresh, levada
 
 # isort: split
 import mariadb
@@ -29,6 +29,8 @@ TRICKLE_RATE = 20
 # The preset closes its files at this interval, so a measurement of this length has each table's file once.
 FILE_SECONDS = 30
 COLUMNS = "(id bigint PRIMARY KEY, name text, quantity int, price numeric(12, 2), note text)"
+# The values of such a row, for its key g.
+ROW = "g, 'item name ' || g, g % 1000, g % 100000 / 100.0, md5(g::text)"
 README_KEYS = {"commit.interval.ms": "1000"}
 Figures = dict[str, object]
 
@@ -68,7 +70,7 @@ class Database:
         return bool(self.server.sql("SELECT 1 FROM pg_replication_slots WHERE active"))
 
     def cpu_seconds(self) -> float:
-        """That of PostgreSQL's processes, including those that have ended."""
+        """That of the server's processes, including those that have ended."""
         pid = self.server.process.pid
         seconds = 0.0
         for child in pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
@@ -80,10 +82,10 @@ class Database:
 
 
 @contextlib.contextmanager
-def database(kind: str) -> Iterator[Database]:
-    """A new server: `postgres` or `mariadb`."""
+def database(kind: str, **settings: str) -> Iterator[Database]:
+    """A new server: `mariadb`, or `postgres` with these settings."""
     if kind == "postgres":
-        with postgres.temporary_server(max_locks_per_transaction="512") as server:
+        with postgres.temporary_server(max_locks_per_transaction="512", **settings) as server:
             yield Database(server)
         return
 
@@ -111,12 +113,12 @@ class Usage:
 class Node:
     """A node with the source `shop` and, on request, the directory sink `lake`."""
 
-    def __init__(self, binary: pathlib.Path, directory: pathlib.Path, disk: DiskCounters | None) -> None:
+    def __init__(self, binary: pathlib.Path, directory: pathlib.Path, disk: DiskCounters | None, **options: Any) -> None:
         self.disk = disk
         self.sync_count = WORK / f"{directory.name}-syncs"
         self.sync_count.write_bytes(bytes(8))
 
-        self.daemon = levada.Daemon(directory, binary=binary)
+        self.daemon = levada.Daemon(directory, binary=binary, **options)
         self.worker = connect.Connect(self.daemon.rest_url)
         self.file_rows: dict[pathlib.Path, int] = {}
 
@@ -134,15 +136,30 @@ class Node:
         response = self.worker.put(f"/connectors/{name}/config", config)
         assert response.status in (200, 201), response
 
+    def command(self, *words: str, stdin: str = "") -> str:
+        """Runs `levada` against this node, and returns its output."""
+        addresses = ["--url", self.daemon.rest_url, "--bootstrap", self.daemon.bootstrap]
+        done = subprocess.run([self.daemon.binary, *words, *addresses], input=stdin, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, f"levada {' '.join(words)}: {done.stderr}{done.stdout[-2000:]}"
+        return done.stdout
+
+    def wait_until_fresh(self, sink: str) -> None:
+        self.command("freshness", sink, "--until", "now", "--wait", f"{LIMIT:.0f}s")
+
+    def cpu_seconds(self) -> float:
+        """That of the node and its plugin processes."""
+        return family_usage(self.daemon.pid)[0]
+
     def write_files(self, rows: int | None = None, keys: dict[str, str] | None = None) -> None:
         """Closes each file at this many rows, so that no timer delays the last one. Otherwise as the preset does."""
         sink = {"connector.class": "DirectorySink", "preset": "changes", "topics.regex": "bench[.].*", "path": "lake"}
         self.configure("lake", sink | ({"flush.size": str(rows), "rotate.schedule.interval.ms": "-1"} if rows else {}) | (keys or {}))
 
-    def records_by_task(self) -> list[int]:
-        """How many records each of the sink's tasks has read since it started."""
+    def records_by_task(self, connector: str = "lake") -> list[int]:
+        """How many records each task of a sink has read since it started, or each of a source has written."""
         metrics = requests.get(f"{self.daemon.rest_url}/metrics", timeout=LIMIT).text
-        counts = re.findall(r'^\w+metrics_sink_record_read_total\{connector="lake",task="\d+"\} (\d+)', metrics, re.MULTILINE)
+        counts = re.findall(rf'^\w+metrics_(?:sink_record_read|source_record_write)_total\{{connector="{connector}",task="\d+"\}} (\d+)',
+                            metrics, re.MULTILINE)
         return [int(count) for count in counts]
 
     def wait(self, condition: Callable[[], object], what: str) -> None:
@@ -199,11 +216,11 @@ class Node:
 
 
 @contextlib.contextmanager
-def node(binary: pathlib.Path, name: str = "shapes-levada", on_counted_disk: bool = False) -> Iterator[Node]:
-    """A started node in an empty directory, which can be a file system of its own."""
+def node(binary: pathlib.Path, name: str = "shapes-levada", on_counted_disk: bool = False, **options: Any) -> Iterator[Node]:
+    """A started node in an empty directory, which can be a file system of its own. The options are those of a `Daemon`."""
     directory = fresh(name)
     with counted_disk(directory) if on_counted_disk else contextlib.nullcontext() as disk:
-        started = Node(binary, directory, disk)
+        started = Node(binary, directory, disk, **options)
         started.start()
         try:
             yield started
@@ -221,12 +238,18 @@ class Run:
     size: float
 
     def scaled(self, count: int) -> int:
-        return max(1, round(count * self.size))
+        return scaled(count, self.size)
 
     def create_tables(self, count: int, *statements: str, columns: str = COLUMNS, first: int = 0) -> None:
-        """The tables t0, t1 and so on. In the further statements, `{t}` stands for each."""
+        """The tables t0, t1 and so on. In the further statements, `{t}` stands for each, and `{n}` for its number."""
         templates = (f"CREATE TABLE {{t}} {columns}", *statements)
-        self.database.run(template.format(t=f"shop.t{table}") for table in range(first, count) for template in templates)
+        self.database.run(template.format(t=f"shop.t{table}", n=table) for table in range(first, count) for template in templates)
+
+    def create_distinct_tables(self, count: int, rows: int) -> None:
+        """Tables that share no schema, so that no cache serves one with the work for another."""
+        fill = f"INSERT INTO {{t}} SELECT {ROW} FROM generate_series(1, {rows}) g"
+        self.create_tables(count, fill, columns=COLUMNS.replace("note", "note_{n}"))
+        self.database.run(["ANALYZE"])
 
     def start_source(self, keys: dict[str, str] | None = None) -> None:
         self.node.configure("shop", self.database.source() | (keys or {}))
@@ -234,6 +257,17 @@ class Run:
     def update(self, tables: int, changes: int, per_second: float = 0) -> None:
         """One-row transactions that change the first tables in turn."""
         self.database.run((f"UPDATE shop.t{change % tables} SET quantity = quantity + 1" for change in range(changes)), per_second)
+
+
+@contextlib.contextmanager
+def new_run(size: float = 1, binary: pathlib.Path = levada.BINARY, **options: Any) -> Iterator[Run]:
+    """A new PostgreSQL server, and a new node with the options of `node`."""
+    with database("postgres", autovacuum="off") as server, node(binary, **options) as started:
+        yield Run(server, started, False, size)
+
+
+def scaled(count: int, size: float) -> int:
+    return max(1, round(count * size))
 
 
 def insert(key: int, table: str = "{t}") -> str:

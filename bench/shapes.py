@@ -22,7 +22,6 @@ from shape_parts import (
     node,
 )
 from shapes_of_scale import growth, quiet_tables, tasks
-from streaming import streaming
 
 # isort: split
 import releases
@@ -243,7 +242,7 @@ def sessions(run: Run) -> Iterator[Figures]:
 
 
 SHAPES: dict[str, Callable[[Run], Iterator[Figures]]] = {
-    shape.__name__: shape for shape in (trickle, quiet_tables, tasks, growth, streaming, internal, toast, backlog, idle, pages, new_tables, many_tables, sessions)}
+    shape.__name__: shape for shape in (trickle, quiet_tables, tasks, growth, internal, toast, backlog, idle, pages, new_tables, many_tables, sessions)}
 DATABASES = ["postgres", "mariadb"]
 ALSO_FOR_MARIADB = ("trickle", "backlog")
 

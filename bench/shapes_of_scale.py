@@ -2,14 +2,12 @@
 import collections
 import dataclasses
 import functools
-import resource
-import subprocess
 import time
 from collections.abc import Iterator
 
 import pyarrow.parquet
 
-from measure import cpu_seconds, memory_mb
+from measure import commands_cpu_seconds, cpu_seconds, memory_mb
 from shape_parts import (
     FILE_SECONDS,
     README_KEYS,
@@ -120,11 +118,10 @@ def equal_tables(started: Node, quantities: list[int]) -> int:
 def seconds_to_explain(started: Node) -> Figures:
     """The CPU of `levada why` with that of the node, and the node's for the requests of the pipeline's page."""
     def own_and_node() -> float:
-        children = resource.getrusage(resource.RUSAGE_CHILDREN)
-        return children.ru_utime + children.ru_stime + float(cpu_seconds(started.daemon.pid))
+        return commands_cpu_seconds() + started.cpu_seconds()
 
     before = own_and_node()
-    subprocess.run([started.daemon.binary, "why", "--url", started.daemon.rest_url], check=True, stdout=subprocess.DEVNULL)
+    started.command("why")
     between = own_and_node()
     for route in PAGE_ROUTES:
         response = started.worker.get(route)

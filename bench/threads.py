@@ -1,6 +1,7 @@
-"""The CPU time of each thread of a node and its plugin processes. The busiest one limits the cores that a job can use."""
+"""The CPU time and the wake-ups of threads. A node's busiest thread limits the cores that a job can use."""
 import contextlib
 import pathlib
+import re
 import threading
 from collections.abc import Iterator
 from typing import Any
@@ -39,6 +40,16 @@ class ThreadTimes:
         """The seconds and the names of the busiest threads, in descending order."""
         used = [(seconds - self.before.get(thread, 0), self.names[thread]) for thread, seconds in self.seconds.items()]
         return sorted(used, reverse=True)[:count]
+
+
+def wake_ups(*pids: int) -> dict[pathlib.Path, int]:
+    """How often each running thread of the processes has waited."""
+    counts = {}
+    for pid in pids:
+        for thread in pathlib.Path(f"/proc/{pid}/task").iterdir():
+            with contextlib.suppress(OSError):
+                counts[thread] = int(re.findall(r"\nvoluntary_ctxt_switches:\s+(\d+)", (thread / "status").read_text())[0])
+    return counts
 
 
 @contextlib.contextmanager

@@ -2,11 +2,12 @@
 
 With LEVADA_EARLIER_BIN, each row is printed for that binary too."""
 import argparse
+import dataclasses
+import functools
 import itertools
 import socket
-import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import lake_costs
@@ -14,7 +15,7 @@ import pipeline
 from measure import cpu_seconds, earlier_binary, figure, fresh, levada, median
 from pipeline_targets import Shape
 from relay import WINDOW_BYTES, forward_delayed, forward_windows, relay
-from shape_parts import Database, Node, database, node
+from shape_parts import COLUMNS, ROW, Database, Node, database, node
 
 # isort: split
 import iceberg_servers
@@ -26,24 +27,52 @@ OBJECTS = 100
 Figures = dict[str, object]
 
 
-def run(own: Node, *words: str) -> None:
-    subprocess.run([own.daemon.binary, *words, "--url", own.daemon.rest_url], check=True, stdout=subprocess.DEVNULL)
+@dataclasses.dataclass(frozen=True)
+class Table:
+    columns: str
+    # The values of the row with the key g.
+    row: str
+    # The table has this many times fewer rows than `--rows`.
+    weight: int = 1
+
+
+TABLES = {
+    "narrow": Table(COLUMNS, ROW),
+    "arrays": Table("(id bigint PRIMARY KEY, counts int[], tags text[], weights float8[])",
+                    "g, ARRAY(SELECT g + n FROM generate_series(1, 50) n), ARRAY(SELECT 'tag ' || g % n FROM generate_series(1, 10) n), "
+                    "ARRAY(SELECT g::float8 / n FROM generate_series(1, 20) n)", weight=10),
+    "bytea": Table("(id bigint PRIMARY KEY, body bytea)",
+                   "g, (SELECT string_agg(sha512(int8send(g * 1000::int8 + n)), '') FROM generate_series(1, 300) n)", weight=200),
+}
 
 
 def parquet(source: Database, own: Node, options: argparse.Namespace) -> Iterator[Figures]:
     pipeline.fill(source.server, Shape(options.rows))
+    yield verify_rows(source, own, options.rows, options.runs)
+
+
+def of_table(table: Table, source: Database, own: Node, options: argparse.Namespace) -> Iterator[Figures]:
+    rows = max(1, options.rows // table.weight)
+    source.run([f"CREATE TABLE shop.t0 {table.columns}", f"INSERT INTO shop.t0 SELECT {table.row} FROM generate_series(1, {rows}) g",
+                "VACUUM ANALYZE"])
+    yield verify_rows(source, own, rows, options.runs)
+
+
+def verify_rows(source: Database, own: Node, rows: int, runs: int) -> Figures:
+    """The node's CPU for a verification of the one table's Parquet file, beside that for writing it."""
     marks = [cpu_seconds(own.daemon.pid)]
     own.configure("shop", source.source())
-    own.write_files(options.rows)
-    own.wait_for_rows(options.rows)
+    own.write_files(rows)
+    own.wait_for_rows(rows)
     marks.append(cpu_seconds(own.daemon.pid))
 
-    for _ in range(options.runs):
-        run(own, "verify", "lake")
+    for _ in range(runs):
+        own.command("verify", "lake")
         marks.append(cpu_seconds(own.daemon.pid))
 
-    first_read, *verifications = ((late - early) * 1e9 / options.rows for early, late in itertools.pairwise(marks))
-    yield {"rows": options.rows, "cpu_ns_per_row": round(median(verifications)), "times_first_read": median(verifications) / first_read}
+    first_read, *verifications = ((late - early) * 1e9 / rows for early, late in itertools.pairwise(marks))
+    return {"rows": rows, "cpu_ns_per_row": round(median(verifications)), "first_read_ns_per_row": round(first_read),
+            "times_first_read": median(verifications) / first_read}
 
 
 class Distance:
@@ -85,12 +114,12 @@ def mirror(source: Database, own: Node, options: argparse.Namespace) -> Iterator
     with relay(source.server.port, distance.forward_responses, distance.forward_requests) as port:
         try:
             url = f"postgres://postgres@127.0.0.1:{port}"
-            run(own, "mirror", f"{url}/postgres", "--to", f"{url}/copy", "--name", "bench")
-            run(own, "freshness", "bench", "--until", "now", "--wait", "900s")
+            own.command("mirror", f"{url}/postgres", "--to", f"{url}/copy", "--name", "bench")
+            own.wait_until_fresh("bench")
 
             distance.is_far = True
             began = time.monotonic()
-            run(own, "verify", "bench")
+            own.command("verify", "bench")
             yield {"tables": options.tables, "larger_tables": len(sizes[::LARGER_EVERY]), "seconds": time.monotonic() - began,
                    "connections": len(distance.connections), "round_trips_per_table": sum(map(len, distance.connections)) / options.tables}
         finally:
@@ -126,9 +155,6 @@ class Downloads:
 
 
 def bucket(source: Database, own: Node, _options: argparse.Namespace) -> Iterator[Figures]:
-    def wait() -> None:
-        run(own, "freshness", "lake", "--until", "now", "--wait", "900s")
-
     source.run([f"CREATE TABLE shop.t (id int PRIMARY KEY, n int); INSERT INTO shop.t SELECT g, g FROM generate_series(1, {OBJECTS}) g"])
     downloads = Downloads()
     with iceberg_servers.moto(fresh("verify-store")) as store, iceberg_servers.proxy(store, downloads.forward) as url:
@@ -136,23 +162,24 @@ def bucket(source: Database, own: Node, _options: argparse.Namespace) -> Iterato
         own.configure("shop", source.source())
         for config in (sink | {"flush.size": "1"}, sink):
             own.configure("lake", config)
-            wait()
+            own.wait_until_fresh("lake")
 
         began = time.monotonic()
         source.run(["ALTER TABLE shop.t ALTER n TYPE bigint USING n + (id = 7)::int"])
-        wait()
+        own.wait_until_fresh("lake")
         yield downloads.take("repair of one row", began)
 
-        run(own, "resync", "shop", "shop.t", "--yes")
-        wait()
+        own.command("resync", "shop", "shop.t", "--yes")
+        own.wait_until_fresh("lake")
         downloads.widths.clear()
 
         began = time.monotonic()
-        run(own, "verify", "lake")
+        own.command("verify", "lake")
         yield downloads.take("verification after a truncation", began)
 
 
-PARTS = {"parquet": parquet, "mirror": mirror, "bucket": bucket}
+PARTS: dict[str, Callable[[Database, Node, argparse.Namespace], Iterator[Figures]]] = {
+    "parquet": parquet, **{name: functools.partial(of_table, table) for name, table in TABLES.items()}, "mirror": mirror, "bucket": bucket}
 
 
 def main(options: argparse.Namespace) -> None:
