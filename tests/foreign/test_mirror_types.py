@@ -146,7 +146,7 @@ def test_the_labels_of_a_masked_enum_are_not_stored_and_a_rename_is_noticed(pipe
     assert "fields" in record.stdout and not re.search("measles|mumps|rubella", offsets() + record.stdout), record
 
 
-def test_signals_that_are_skipped_in_a_recreated_topic_are_reported(pipe):
+def test_the_first_signal_of_a_recreated_topic_runs(pipe):
     def send(message):
         signal = {"key": mirror.PREFIX, "value": json.dumps({"type": "log", "data": {"message": message}})}
         assert pipe.rest.call("POST", "/v1/topics/signals/records", {"records": [signal]}).status == 200
@@ -160,19 +160,17 @@ def test_signals_that_are_skipped_in_a_recreated_topic_are_reported(pipe):
     pipe.cli("topics", "create", "signals").check_returncode()
     send("first")
     levada.wait_for(lambda: "signal" in str(pipe.rest.get(f"/connectors/{SOURCE}/offsets").body), 60, findings)
-    assert "was replaced" not in findings()
     with pipe.stopped(SOURCE):
         assert pipe.rest.call("DELETE", "/v1/topics/signals").status < 300
         pipe.cli("topics", "create", "signals").check_returncode()
-        send("skipped")
-    levada.wait_for(lambda: "signal topic signals was replaced" in findings(), 60, findings)
+        send("second")
+
+    levada.wait_for(lambda: "signal: second" in pipe.node.log_path.read_text(), 60, findings)
+    assert "signal_lost" not in findings()
 
 
 @pytest.mark.parametrize("ending", ["crash", pytest.param("stop", marks=pytest.mark.slow)])
-def test_a_signal_that_a_task_has_not_stored_is_reported(pipe, ending):
-    def send():
-        return pipe.rest.call("POST", f"/v1/connectors/{SOURCE}/snapshot", {"data-collections": ["public.items"]}).body["id"]
-
+def test_a_signal_that_a_task_has_not_stored_runs_after_its_restart(pipe, ending):
     def findings():
         return str(pipe.health(SOURCE).get("findings"))
 
@@ -181,14 +179,17 @@ def test_a_signal_that_a_task_has_not_stored_is_reported(pipe, ending):
         # The slot is not created while this transaction is open, so the task takes no signal.
         writer.run("BEGIN; DELETE FROM items")
         pipe.create(SOURCE, pipe.source_config())
-        lost = send()
-        assert lost not in findings()
+        kept = pipe.rest.call("POST", f"/v1/connectors/{SOURCE}/snapshot", {"data-collections": ["public.absent"]}).body["id"]
         if ending == "crash":
             pipe.crash()
         else:
             with pipe.stopped(SOURCE):
                 pass
-        levada.wait_for(lambda: lost in findings(), 60, findings)
+        assert kept not in findings()
+
+    # Only a task that runs the signal can tell that its table is unknown.
+    levada.wait_for(lambda: f"signal {kept}: no captured table" in findings(), 60, findings)
+    assert "signal_lost" not in findings()
 
 
 @pytest.fixture

@@ -112,7 +112,7 @@ def test_the_links_of_the_readme_and_the_configuration_lead_to_packaged_files(tr
     manual = tree / "usr/share/doc/levada"
     links = re.findall(r"\]\(([^)#:]+)[)#]", (manual / "README.md").read_text())
     links += re.findall(r"/usr/share/doc/levada/(\S+\.md)", (tree / "etc/levada/levada.toml").read_text())
-    assert "docs/reference/connectors/file.md" in links
+    assert "docs/reference/settings.md" in links
     assert [link for link in links if not (manual / link).exists()] == []
 
 

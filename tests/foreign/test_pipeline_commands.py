@@ -19,6 +19,7 @@ from test_ui_pipelines import (
     create,
     fill,
     fill_more,
+    is_stopped_by,
     require_password,
     visible_text,
 )
@@ -29,6 +30,12 @@ MASK = "********"
 ODD_TABLE = """<b>"it's", (odd)"""
 JOIN = "SELECT orders.id, email FROM orders JOIN customers ON customers.id = customer"
 QUICK_SINK = {"connector.class": "DirectorySink", "rotate.schedule.interval.ms": "1000"}
+MOVE_FILES = "Move all files out of the topic's folder"
+
+
+def pipeline_from_folder(inbox, lake):
+    return {"shop": {"connector.class": "DirectorySource", "preset": "table", "input.path": str(inbox), "topic": "shop"},
+            "shop-sink": {**QUICK_SINK, "preset": "table", "topics": "shop", "path": str(lake)}}
 
 
 class Terminal:
@@ -50,8 +57,9 @@ class Terminal:
                   {"preset": "changes", "topics.regex": "shop[.].*", "path": str(lake)})
 
     def create_from_folder(self, inbox, lake):
-        self.post({"connector.class": "DirectorySource", "preset": "table", "input.path": str(inbox), "topic": "shop"},
-                  {"preset": "table", "topics": "shop", "path": str(lake)})
+        self.post(*pipeline_from_folder(inbox, lake).values())
+
+    create_over_earlier_files = create_from_folder
 
     def views(self):
         return self.cli.text("pipelines", "sql", "shop")
@@ -118,11 +126,25 @@ class WebUi:
         continue_to(self.page, "Tables")
         self.finish_wizard(lake)
 
-    def create_from_folder(self, inbox, lake):
+    def choose_folder(self, inbox):
         self.view.open("new-pipeline/folder")
         fill(self.page, {"Pipeline name": "shop", "Folder": inbox})
         continue_to(self.page, "Records")
+
+    def create_from_folder(self, inbox, lake):
+        self.choose_folder(inbox)
         self.finish_wizard(lake)
+
+    def create_over_earlier_files(self, inbox, lake):
+        """The wizard does not pass such a target, so the connectors come from Connect's API."""
+        self.choose_folder(inbox)
+        continue_to(self.page, "Target")
+        fill(self.page, {"Directory": lake})
+        is_stopped_by(self.page, MOVE_FILES)
+
+        for name, config in pipeline_from_folder(inbox, lake).items():
+            assert connect.Connect(self.view.url).create(name, config).status == 201
+        self.view.open("pipelines").get_by_role("link", name="shop").click()
 
     def views(self):
         return self.page.get_by_label("Query", exact=True).locator("details pre").text_content()
@@ -353,9 +375,9 @@ def test_a_pipeline_from_a_folder(user, node, database, scratch):
 
     # The import reads all files again, so its user has to decide about the old output.
     deliver(3)
-    user.create_from_folder(inbox, scratch / "lake")
+    user.create_over_earlier_files(inbox, scratch / "lake")
     levada.wait_for(lambda: "target_mismatch" in worker.get("/v1/connectors/shop-sink/health").text, 120, "the sink finds the old files")
-    user.retry("Move all files out of the topic's folder")
+    user.retry(MOVE_FILES)
 
     # The sink continues by itself once they are gone.
     (scratch / "lake/shop").rename(scratch / "earlier")

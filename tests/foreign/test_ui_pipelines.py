@@ -66,6 +66,14 @@ def continue_to(page, step):
     expect(page.locator("[aria-current=step]")).to_have_text(step, timeout=PATIENCE_MS)
 
 
+def is_stopped_by(page, text):
+    """Continues, and expects to stay on the step with this error."""
+    step = page.locator("[aria-current=step]").inner_text()
+    page.get_by_role("button", name="Continue").click()
+    expect(page.locator(".finding.error").first).to_contain_text(text, timeout=PATIENCE_MS)
+    expect(page.locator("[aria-current=step]")).to_have_text(step)
+
+
 def create(page):
     """Creates the pipeline, and returns the element of its page that has the views, if it has any."""
     page.get_by_role("button", name="Create pipeline").click()

@@ -33,6 +33,7 @@ from test_ui_pipelines import (  # noqa: F401
     empty,
     fill,
     fill_more,
+    is_stopped_by,
     node,
     run_script,
     shop,
@@ -65,14 +66,6 @@ def begin_with_folder(page, directory):
     fill(page, {"Pipeline name": "orders", "Folder": directory / "inbox"})
     page.get_by_role("radio", name="New rows").check()
     continue_to(page, "Records")
-
-
-def is_stopped_by(page, text):
-    """Continues, and expects to stay on the step with this error."""
-    step = page.locator("[aria-current=step]").inner_text()
-    page.get_by_role("button", name="Continue").click()
-    expect(page.locator(".finding.error").first).to_contain_text(text, timeout=PATIENCE_MS)
-    expect(page.locator("[aria-current=step]")).to_have_text(step)
 
 
 def wait_until_healthy(view, *connectors):
