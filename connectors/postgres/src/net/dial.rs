@@ -1,6 +1,6 @@
 //! Connects to the first host that responds, with or without TLS, or to a local Unix socket.
 
-use super::{plaintext_warning, rejections::Rejections, tls};
+use super::{plaintext_warning, rejections::Rejections, socket::Socket, tls};
 use crate::{
     config::{ConnectionConfig, SslMode},
     error::{Error, Result},
@@ -40,9 +40,9 @@ const KEEP_ALIVE_AFTER: Duration = Duration::from_secs(60);
 /// A connection to a server.
 pub(crate) enum Stream {
     /// Unencrypted TCP.
-    Plain(TcpStream),
+    Plain(Socket),
     /// TLS.
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<Socket>>),
     /// A Unix socket.
     Unix(UnixStream),
 }
@@ -50,13 +50,20 @@ pub(crate) enum Stream {
 impl Stream {
     /// Whether it is a TCP connection to this machine, which includes forwarded ports.
     pub(crate) fn is_loopback(&self) -> bool {
-        let tcp = match self {
-            Self::Plain(tcp) => tcp,
-            Self::Tls(tls) => tls.get_ref().0,
-            Self::Unix(_) => return false,
-        };
-        let (Ok(here), Ok(there)) = (tcp.local_addr(), tcp.peer_addr()) else { return false };
-        there.ip().to_canonical().is_loopback() || here.ip() == there.ip()
+        match self {
+            Self::Plain(socket) => socket.is_loopback(),
+            Self::Tls(tls) => tls.get_ref().0.is_loopback(),
+            Self::Unix(_) => false,
+        }
+    }
+
+    /// See [`Socket::unwatch`]. A Unix socket stays registered.
+    pub(super) fn unwatch(&mut self) -> io::Result<()> {
+        match self {
+            Self::Plain(socket) => socket.unwatch(),
+            Self::Tls(tls) => tls.get_mut().0.unwatch(),
+            Self::Unix(_) => Ok(()),
+        }
     }
 }
 
@@ -238,13 +245,15 @@ impl Dialer {
                 .map(Stream::Unix)
                 .map_err(failed);
         }
-        let mut tcp = in_time(self.connect_timeout, TcpStream::connect((host, port))).await.map_err(failed)?;
+        let tcp = in_time(self.connect_timeout, TcpStream::connect((host, port))).await.map_err(failed)?;
         tcp.set_nodelay(true).map_err(failed)?;
         if self.keep_alive {
             // Without keepalive probes, a vanished peer would be noticed only on the next send.
             rustix::net::sockopt::set_socket_keepalive(&tcp, true).map_err(|cause| failed(cause.into()))?;
             rustix::net::sockopt::set_tcp_keepidle(&tcp, KEEP_ALIVE_AFTER).map_err(|cause| failed(cause.into()))?;
         }
+
+        let mut tcp = Socket::Watched(tcp);
         let Some(connector) = self.tls.as_ref().filter(|_| way != Way::Plain) else { return Ok(Stream::Plain(tcp)) };
         let mut request = bytes::BytesMut::new();
         postgres_protocol::message::frontend::ssl_request(&mut request);

@@ -10,6 +10,7 @@ mod read_ahead;
 mod rejections;
 mod replication;
 mod session;
+mod socket;
 mod source_server;
 mod sql;
 mod tls;

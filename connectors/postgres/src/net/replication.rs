@@ -205,6 +205,11 @@ impl Replication {
         self.session.fill().await
     }
 
+    /// Lets data arrive without waking the thread, until the session is used again.
+    pub(crate) fn unwatch(&mut self) -> Result<()> {
+        Ok(self.session.stream.unwatch()?)
+    }
+
     /// Reads frames without processing them, up to about [`MAX_DRAINED_BYTES`]. If that drained the socket, returns the
     /// bytes of frames since it was last drained. Cancel-safe.
     pub(crate) async fn drain(&mut self) -> Result<Option<usize>> {

@@ -16,6 +16,7 @@ use std::{
 
 /// The pause after a check is this many times its cost (invariant 14), within limits, because changes wait for its end.
 const PAUSE_FACTOR: u32 = 10;
+/// A shorter commit interval takes the place of this limit, since its user prefers a low latency.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
@@ -42,6 +43,7 @@ pub(crate) struct Replacements {
     /// The position up to which the last check has seen all commits.
     checked_until: Option<u64>,
     pacer: ScanPacer,
+    min_pause: Duration,
     paused_until: Duration,
 }
 
@@ -53,9 +55,13 @@ impl Replacements {
             return None;
         }
 
-        let mut replacements = Self::default();
+        let mut replacements = Self::new(capture.commit_interval);
         replacements.listed(present);
         Some(replacements)
+    }
+
+    fn new(commit_interval: Option<Duration>) -> Self {
+        Self { min_pause: commit_interval.unwrap_or_default().min(MIN_PAUSE), ..Self::default() }
     }
 
     /// Takes the members that the stream gets.
@@ -88,7 +94,7 @@ impl Replacements {
     pub(crate) fn checked(&mut self, found: Vec<Replacement>, until: u64, began: Duration, ended: Duration) {
         self.checked_until = Some(until);
         let pause = self.pacer.pause_after(ended.saturating_sub(began), PAUSE_FACTOR);
-        self.paused_until = ended + pause.clamp(MIN_PAUSE, MAX_PAUSE);
+        self.paused_until = ended + pause.clamp(self.min_pause, MAX_PAUSE);
 
         self.replaced.clear();
         for Replacement { name, is_taken } in found {
@@ -140,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_table_is_named_from_its_swap_until_the_ledger_has_its_successor() {
-        let mut replacements = Replacements::default();
+        let mut replacements = Replacements::new(Some(Duration::from_secs(1)));
         replacements.listed(&[member(1)]);
         assert_eq!(reason(&mut replacements, Some(1), 1), None);
         assert_eq!(replacements.check_due_at(&Boundary { reached: Some(11), ..Boundary::default() }), Some(MIN_PAUSE));
@@ -159,5 +165,16 @@ mod tests {
         replacements.listed(&[]);
         assert_eq!(reason(&mut replacements, None, 2), None);
         assert_eq!(replacements.members().count(), 0);
+    }
+
+    #[test]
+    fn a_change_waits_for_a_cheap_check_no_longer_than_for_its_commit() {
+        let pause_ms = |interval_ms: Option<u64>| {
+            let mut replacements = Replacements::new(interval_ms.map(Duration::from_millis));
+            replacements.checked(Vec::new(), 10, Duration::ZERO, Duration::ZERO);
+            replacements.check_due_at(&Boundary { reached: Some(11), ..Boundary::default() }).unwrap().as_millis()
+        };
+
+        assert_eq!([None, Some(20), Some(1000)].map(pause_ms), [0, 20, 100]);
     }
 }

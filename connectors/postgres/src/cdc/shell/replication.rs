@@ -7,6 +7,7 @@ use crate::{
     lsn::Lsn,
     net::{Frame, Replication},
 };
+use futures_util::FutureExt as _;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables};
 use std::{
     pin::pin,
@@ -66,6 +67,7 @@ impl<'a> ReplicationLink<'a> {
         let paused_until = throttle.paused_until();
         if let Some(end) = paused_until.or(throttle.grouping.paused_until()).filter(|end| *end > self.around.elapsed())
         {
+            self.replication.unwatch()?;
             self.around.sleep_until(end).await;
         }
         self.replication.fill().await?;
@@ -133,6 +135,12 @@ impl<'a> ReplicationLink<'a> {
         let (mut work, around) = (pin!(work), self.around);
         let since = around.elapsed();
         let result = loop {
+            // Most work does not have to wait, and then the socket stays registered.
+            if let Some(result) = work.as_mut().now_or_never() {
+                break result;
+            }
+
+            self.replication.unwatch()?;
             tokio::select! {
                 result = &mut work => break result,
                 () = around.sleep_until(self.feedback.deadline()) => self.acknowledge(false).await?,
