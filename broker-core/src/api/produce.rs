@@ -17,9 +17,9 @@ use super::error_map::ToErrorCode;
 use super::metrics::RequestTimer;
 use super::services::Services;
 use super::throttle;
-use super::transactions::admission::{self, Admitted};
+use super::transactions::admission::{self, Admission, Admitted};
 use super::{Begun, RequestOutcome, new_leader};
-use levada_broker_log::{AppendInfo, AppendOrigin, FrameReservation, TransactionGuard, ValidationError};
+use levada_broker_log::{AppendInfo, AppendOrigin, FrameReservation, ValidationError};
 use levada_broker_replica::{AppendRules, PendingAppend, ReplicaError, TopicRef};
 use levada_broker_security::{Operation, QuotaKind, Resource};
 
@@ -121,9 +121,9 @@ pub(super) async fn begin(
             let sequenced = Sequenced::of(reference, &data);
             let admission = blocked.map_or_else(|| admitted.take(at, index), Err);
             let checked = sequenced.as_ref().map_or(Ok(()), |batch| batch.check(services));
-            let outcome = match admission.and_then(|guard| checked.map(|()| guard)) {
+            let outcome = match admission.and_then(|admission| checked.map(|()| admission)) {
                 Err(code) => Err(Rejection::plain(code)),
-                Ok(guard) => append(services, ctx, reference, data, guard, acks, &mut frame).await,
+                Ok(admission) => append(services, ctx, reference, data, admission, acks, &mut frame).await,
             };
             if let (Some(batch), Err(rejection)) = (&sequenced, &outcome) {
                 batch.record_rejection(services, rejection.code);
@@ -182,7 +182,7 @@ async fn append(
     ctx: &RequestContext,
     topic: TopicRef<'_>,
     data: PartitionProduceData,
-    guard: Option<TransactionGuard>,
+    admission: Admission,
     acks: i16,
     frame: &mut FrameReservation,
 ) -> Result<PendingAppend, Rejection> {
@@ -198,6 +198,12 @@ async fn append(
     let Some(records) = data.records.filter(|records| !records.is_empty()) else {
         return Err(Rejection::told(ErrorCode::InvalidRecord, "the request has no record batch for this partition"));
     };
+    let guard = match admission {
+        Admission::Unneeded => None,
+        Admission::Verified(guard) => Some(guard),
+        Admission::Skipped => return Err(ReplicaError::NotLeader.into()),
+    };
+
     let min_insync_replicas =
         services.replicas.topic_config(topic).map_or(1, |config| config.min_insync_replicas.max(1) as usize);
     let rules = AppendRules {

@@ -3,6 +3,7 @@
 
 mod continuation;
 mod lost_markers;
+mod new_topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -41,13 +41,24 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(in crate::api) struct Admitted {
     /// Keyed by the topic's index in the request, and the partition.
-    verdicts: HashMap<(usize, i32), Result<TransactionGuard, ErrorCode>>,
+    verdicts: HashMap<(usize, i32), Result<Admission, ErrorCode>>,
+}
+
+/// What the append of a batch may rely on.
+pub(in crate::api) enum Admission {
+    /// The batch begins no transaction.
+    Unneeded,
+    /// The coordinator has the partition in the batch's transaction.
+    Verified(TransactionGuard),
+    /// The coordinator was not asked, because the partition could not be written then. If it can by now, as when its topic has
+    /// just been created, the producer must retry. The log would reject the batch with an error that ends the transaction.
+    Skipped,
 }
 
 impl Admitted {
-    /// The guard for appending a partition's batch, or the reason to reject it.
-    pub(crate) fn take(&mut self, topic: usize, partition: i32) -> Result<Option<TransactionGuard>, ErrorCode> {
-        self.verdicts.remove(&(topic, partition)).transpose()
+    /// The admission of a partition's batch, or the reason to reject it.
+    pub(in crate::api) fn take(&mut self, topic: usize, partition: i32) -> Result<Admission, ErrorCode> {
+        self.verdicts.remove(&(topic, partition)).unwrap_or(Ok(Admission::Unneeded))
     }
 }
 
@@ -76,17 +87,21 @@ pub(in crate::api) async fn admit(services: &Services, ctx: &RequestContext, req
         for data in &topic.partition_data {
             let header = data.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
             let Some(header) = header.filter(BatchHeader::is_transactional) else { continue };
-            // The append reports any error of the partition.
-            let Ok(partition) = services.replicas.partition(reference, data.index).await else { continue };
-            let name = partition.topic();
+            let is_allowed = |partition: &Arc<Partition>| {
+                services.authorizer.would_allow(&ctx.principal, Operation::Write, Resource::topic(partition.topic()))
+            };
+            let Some(partition) = services.replicas.partition(reference, data.index).await.ok().filter(is_allowed)
+            else {
+                // The append reports the error, if it persists.
+                admitted.verdicts.insert((at, data.index), Ok(Admission::Skipped));
+                continue;
+            };
             let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
             if !adds && would_join_transaction_in_doubt(&partition, producer) {
                 admitted.verdicts.insert((at, data.index), Err(ErrorCode::TransactionAbortable));
                 continue;
             }
-            if partition.log().has_transaction(producer.id, producer.epoch)
-                || !services.authorizer.would_allow(&ctx.principal, Operation::Write, Resource::topic(name))
-            {
+            if partition.log().has_transaction(producer.id, producer.epoch) {
                 continue;
             }
             let guard = partition.log().guard_transaction(producer.id, header.base_sequence);
@@ -105,7 +120,7 @@ pub(in crate::api) async fn admit(services: &Services, ctx: &RequestContext, req
                 Ok(rejected) => rejected.get(&asked.partition()).copied(),
                 Err(code) => Some(*code),
             };
-            let verdict = code.map_or(Ok(asked.guard), |code| Err(produce_error_code(code, adds)));
+            let verdict = code.map_or(Ok(Admission::Verified(asked.guard)), |code| Err(produce_error_code(code, adds)));
             admitted.verdicts.insert(asked.place, verdict);
         }
     }
