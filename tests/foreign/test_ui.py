@@ -301,7 +301,7 @@ def test_dead_letters_are_mended_and_sent_again_once(view, rest, unique, scratch
     view.check()
     table.get_by_role("button").first.click()
     page.get_by_role("button", name="Edit and resend").click()
-    page.get_by_label("Value", exact=True).last.fill("{\"mended\": true}")
+    page.get_by_role("dialog").get_by_label("Value", exact=True).fill("{\"mended\": true}")
     page.get_by_role("dialog").get_by_role("button", name="Resend").click()
     expect(table.locator("tbody tr")).to_have_count(2)
     levada.wait_for(lambda: "mended" in (scratch / "out.txt").read_text(), 30, "the mended record is written")
