@@ -17,7 +17,7 @@ use super::error_map::ToErrorCode;
 use super::metrics::RequestTimer;
 use super::services::Services;
 use super::throttle;
-use super::transactions::admission::{self, Admission, Admitted};
+use super::transactions::admission::{self, Admitted, Verification};
 use super::{Begun, RequestOutcome, new_leader};
 use levada_broker_log::{AppendInfo, AppendOrigin, FrameReservation, ValidationError};
 use levada_broker_replica::{AppendRules, PendingAppend, ReplicaError, TopicRef};
@@ -119,11 +119,11 @@ pub(super) async fn begin(
             let records: u64 = headers(batches).map(|header| header.records_count.max(0) as u64).sum();
             bytes += size;
             let sequenced = Sequenced::of(reference, &data);
-            let admission = blocked.map_or_else(|| admitted.take(at, index), Err);
+            let verification = blocked.map_or_else(|| admitted.take(at, index), Err);
             let checked = sequenced.as_ref().map_or(Ok(()), |batch| batch.check(services));
-            let outcome = match admission.and_then(|admission| checked.map(|()| admission)) {
+            let outcome = match verification.and_then(|verification| checked.map(|()| verification)) {
                 Err(code) => Err(Rejection::plain(code)),
-                Ok(admission) => append(services, ctx, reference, data, admission, acks, &mut frame).await,
+                Ok(verification) => append(services, ctx, reference, data, verification, acks, &mut frame).await,
             };
             if let (Some(batch), Err(rejection)) = (&sequenced, &outcome) {
                 batch.record_rejection(services, rejection.code);
@@ -182,7 +182,7 @@ async fn append(
     ctx: &RequestContext,
     topic: TopicRef<'_>,
     data: PartitionProduceData,
-    admission: Admission,
+    verification: Verification,
     acks: i16,
     frame: &mut FrameReservation,
 ) -> Result<PendingAppend, Rejection> {
@@ -198,10 +198,10 @@ async fn append(
     let Some(records) = data.records.filter(|records| !records.is_empty()) else {
         return Err(Rejection::told(ErrorCode::InvalidRecord, "the request has no record batch for this partition"));
     };
-    let guard = match admission {
-        Admission::Unneeded => None,
-        Admission::Verified(guard) => Some(guard),
-        Admission::Skipped => return Err(ReplicaError::NotLeader.into()),
+    let guard = match verification {
+        Verification::Unneeded => None,
+        Verification::Verified(guard) => Some(guard),
+        Verification::Skipped => return Err(ReplicaError::NotLeader.into()),
     };
 
     let min_insync_replicas =

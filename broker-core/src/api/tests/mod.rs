@@ -35,8 +35,11 @@ impl Authorizer for NoSecrets {
 }
 
 async fn ask<R: TypedRequest>(services: &Arc<Services>, request: R) -> R::Response {
+    ask_at(services, versions::served_versions(R::KEY).unwrap().max, request).await
+}
+
+async fn ask_at<R: TypedRequest>(services: &Arc<Services>, version: i16, request: R) -> R::Response {
     let (_stop, stopping) = watch::channel(false);
-    let version = versions::served_versions(R::KEY).unwrap().max;
     let ctx = RequestContext::in_process("PLAINTEXT".into(), "test", version, Cancellation::new(stopping));
     let reply = match begin(services, &ctx, request.into()).await {
         Begun::Ready(reply) => reply,

@@ -20,10 +20,9 @@ use levada_kafka_wire::messages::{
 use levada_kafka_wire::messages::{add_partitions_to_txn, fetch, offset_fetch, produce, txn_offset_commit};
 use levada_kafka_wire::records::{BatchIter, RecordBatchBuilder};
 use levada_kafka_wire::{ErrorCode, versions};
-use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::api::{Begun, Cancellation, RequestContext, RequestOutcome, Services, begin};
+use crate::api::Services;
 use levada_broker_config::BrokerConfig;
 use levada_broker_coordinator::transaction::Producer;
 use levada_broker_replica::TopicRef;
@@ -87,7 +86,6 @@ async fn start(sim: &SimEnv) -> Arc<Services> {
 
 /// Sends a request at its newest version, or at the newest that clients of transaction protocol version 1 use.
 async fn ask<R: TypedRequest>(services: Arc<Services>, first_protocol: bool, request: R) -> R::Response {
-    let (_stop, stopping) = watch::channel(false);
     let newest = versions::served_versions(R::KEY).unwrap().max;
     let limit = match R::KEY {
         levada_kafka_wire::ApiKey::Produce => 11,
@@ -96,13 +94,7 @@ async fn ask<R: TypedRequest>(services: Arc<Services>, first_protocol: bool, req
         _ => newest,
     };
     let version = if first_protocol { newest.min(limit) } else { newest };
-    let ctx = RequestContext::in_process("PLAINTEXT".into(), "test", version, Cancellation::new(stopping));
-    let reply = match begin(&services, &ctx, request.into()).await {
-        Begun::Ready(reply) => reply,
-        Begun::Pending(rest) => rest.await,
-    };
-    let RequestOutcome::Response(response, _) = reply else { panic!("{reply:?}") };
-    response.try_into().unwrap_or_else(|_| panic!("answer of another API"))
+    super::ask_at(&services, version, request).await
 }
 
 impl World {

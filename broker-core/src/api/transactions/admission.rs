@@ -41,11 +41,11 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(in crate::api) struct Admitted {
     /// Keyed by the topic's index in the request, and the partition.
-    verdicts: HashMap<(usize, i32), Result<Admission, ErrorCode>>,
+    verdicts: HashMap<(usize, i32), Result<Verification, ErrorCode>>,
 }
 
 /// What the append of a batch may rely on.
-pub(in crate::api) enum Admission {
+pub(in crate::api) enum Verification {
     /// The batch begins no transaction.
     Unneeded,
     /// The coordinator has the partition in the batch's transaction.
@@ -56,9 +56,9 @@ pub(in crate::api) enum Admission {
 }
 
 impl Admitted {
-    /// The admission of a partition's batch, or the reason to reject it.
-    pub(in crate::api) fn take(&mut self, topic: usize, partition: i32) -> Result<Admission, ErrorCode> {
-        self.verdicts.remove(&(topic, partition)).unwrap_or(Ok(Admission::Unneeded))
+    /// The verification of a partition's batch, or the reason to reject it.
+    pub(in crate::api) fn take(&mut self, topic: usize, partition: i32) -> Result<Verification, ErrorCode> {
+        self.verdicts.remove(&(topic, partition)).unwrap_or(Ok(Verification::Unneeded))
     }
 }
 
@@ -93,7 +93,7 @@ pub(in crate::api) async fn admit(services: &Services, ctx: &RequestContext, req
             let Some(partition) = services.replicas.partition(reference, data.index).await.ok().filter(is_allowed)
             else {
                 // The append reports the error, if it persists.
-                admitted.verdicts.insert((at, data.index), Ok(Admission::Skipped));
+                admitted.verdicts.insert((at, data.index), Ok(Verification::Skipped));
                 continue;
             };
             let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
@@ -120,7 +120,8 @@ pub(in crate::api) async fn admit(services: &Services, ctx: &RequestContext, req
                 Ok(rejected) => rejected.get(&asked.partition()).copied(),
                 Err(code) => Some(*code),
             };
-            let verdict = code.map_or(Ok(Admission::Verified(asked.guard)), |code| Err(produce_error_code(code, adds)));
+            let verdict =
+                code.map_or(Ok(Verification::Verified(asked.guard)), |code| Err(produce_error_code(code, adds)));
             admitted.verdicts.insert(asked.place, verdict);
         }
     }

@@ -19,15 +19,7 @@ async fn write(services: &Arc<Services>, producer: Producer) -> ErrorCode {
     let topic_data = vec![topic("new"), topic("t")];
     let request = ProduceRequest { transactional_id: Some("a".to_owned()), acks: -1, timeout_ms: 30_000, topic_data };
 
-    let (_stop, stopping) = watch::channel(false);
-    let ctx = RequestContext::in_process("PLAINTEXT".into(), "test", PRODUCE_BY_NAME, Cancellation::new(stopping));
-    let reply = match begin(services, &ctx, request.into()).await {
-        Begun::Ready(reply) => reply,
-        Begun::Pending(rest) => rest.await,
-    };
-
-    let RequestOutcome::Response(response, _) = reply else { panic!("{reply:?}") };
-    let response: produce::ProduceResponse = response.try_into().unwrap_or_else(|_| panic!("not a produce response"));
+    let response = crate::api::tests::ask_at(services, PRODUCE_BY_NAME, request).await;
     ErrorCode::from_code_or_unknown(response.responses[0].partition_responses[0].error_code)
 }
 
