@@ -33,9 +33,15 @@ QUICK_SINK = {"connector.class": "DirectorySink", "rotate.schedule.interval.ms":
 MOVE_FILES = "Move all files out of the topic's folder"
 
 
-def pipeline_from_folder(inbox, lake):
-    return {"shop": {"connector.class": "DirectorySource", "preset": "table", "input.path": str(inbox), "topic": "shop"},
-            "shop-sink": {**QUICK_SINK, "preset": "table", "topics": "shop", "path": str(lake)}}
+def post(worker, source, sink):
+    for name, config in (("shop", source), ("shop-sink", {**QUICK_SINK, **sink})):
+        created = worker.create(name, config)
+        assert created.status == 201, created
+
+
+def post_import(worker, inbox, lake):
+    post(worker, {"connector.class": "DirectorySource", "preset": "table", "input.path": str(inbox), "topic": "shop"},
+         {"preset": "table", "topics": "shop", "path": str(lake)})
 
 
 class Terminal:
@@ -45,19 +51,14 @@ class Terminal:
         self.cli = Cli(home, node.rest_url)
         self.worker = connect.Connect(node.rest_url)
 
-    def post(self, source, sink):
-        for name, config in (("shop", source), ("shop-sink", {**QUICK_SINK, **sink})):
-            created = self.worker.create(name, config)
-            assert created.status == 201, created
-
     def create_from_database(self, port, password, lake):
-        self.post({"connector.class": "PostgresSource", "preset": "changes", "topic.prefix": "shop",
-                   "database.hostname": "127.0.0.1", "database.port": port, "database.user": "app",
-                   "database.password": password, "database.dbname": "postgres"},
-                  {"preset": "changes", "topics.regex": "shop[.].*", "path": str(lake)})
+        source = {"connector.class": "PostgresSource", "preset": "changes", "topic.prefix": "shop",
+                  "database.hostname": "127.0.0.1", "database.port": port, "database.user": "app",
+                  "database.password": password, "database.dbname": "postgres"}
+        post(self.worker, source, {"preset": "changes", "topics.regex": "shop[.].*", "path": str(lake)})
 
     def create_from_folder(self, inbox, lake):
-        self.post(*pipeline_from_folder(inbox, lake).values())
+        post_import(self.worker, inbox, lake)
 
     create_over_earlier_files = create_from_folder
 
@@ -142,8 +143,7 @@ class WebUi:
         fill(self.page, {"Directory": lake})
         is_stopped_by(self.page, MOVE_FILES)
 
-        for name, config in pipeline_from_folder(inbox, lake).items():
-            assert connect.Connect(self.view.url).create(name, config).status == 201
+        post_import(connect.Connect(self.view.url), inbox, lake)
         self.view.open("pipelines").get_by_role("link", name="shop").click()
 
     def views(self):
