@@ -9,8 +9,8 @@ use super::{
 use crate::{
     Config, ConnectorError, Result, SinkRecord, SourceRecord, batch_codec,
     verify::{
-        CatalogFinding, Effect, FileCount, FileCoverage, Layout, LoggedChange, LostPosition, Presence, Row,
-        ScanOptions, SourceCheck, SourceTable, StoredOffsets, Symptom, TargetCheck, Usage,
+        CatalogFinding, Effect, EventFilter, FileCount, FileCoverage, Layout, LoggedChange, LostPosition, Presence,
+        Row, ScanOptions, SourceCheck, SourceTable, StoredOffsets, Symptom, TargetCheck, Usage,
     },
 };
 use bytes::Bytes;
@@ -166,15 +166,30 @@ impl SourceCheck for RemoteCheck {
         page_rows: usize,
         each: &mut dyn FnMut(SourceRecord, Row) -> Result<()>,
     ) -> Result<()> {
+        let mut with_event = |event: Option<SourceRecord>, row| event.map_or(Ok(()), |event| each(event, row));
+        self.scan_rows(table, page_rows, &EventFilter::default(), &mut with_event)
+    }
+
+    fn scan_rows(
+        &mut self,
+        table: &str,
+        page_rows: usize,
+        filter: &EventFilter,
+        each: &mut dyn FnMut(Option<SourceRecord>, Row) -> Result<()>,
+    ) -> Result<()> {
+        let mut is_narrowed = false;
+
         self.scan_pages(&calls::ScanSource { table: table.to_owned(), page_rows }, |page, data| {
-            let mut rest = &data[..];
-            let rows = (0..page.rows).map(|_| rows::read(&mut rest)).collect::<Result<Vec<_>>>()?;
-            let events = batch_codec::read_source(data.slice_ref(rest))?.records;
-            if events.len() != rows.len() {
-                return Err(malformed(calls::NextPage::NAME));
+            for (event, row) in source_rows(page, &data, filter)? {
+                each(event, row)?;
             }
 
-            events.into_iter().zip(rows).try_for_each(|(event, row)| each(event, row))
+            // A plugin without this call continues to send all events.
+            if !is_narrowed && let Some(exceptions) = filter.exceptions() {
+                is_narrowed = true;
+                calls::NarrowEvents { exceptions: exceptions.to_vec() }.call(&self.send)?;
+            }
+            Ok(())
         })
     }
 
@@ -325,6 +340,23 @@ impl TargetCheck for RemoteCheck {
     fn causes(&self, symptom: &Symptom) -> Vec<String> {
         Self::causes(self, symptom)
     }
+}
+
+/// The rows of a page of a source's scan. Each row that `filter` selects must have its event.
+fn source_rows(page: &Page, data: &Bytes, filter: &EventFilter) -> Result<Vec<(Option<SourceRecord>, Row)>> {
+    let mut rest = &data[..];
+    let rows = (0..page.rows).map(|_| rows::read(&mut rest)).collect::<Result<Vec<_>>>()?;
+    let mut events = batch_codec::read_source(data.slice_ref(rest))?.records.into_iter();
+    if events.len() + page.without_event.len() != rows.len() {
+        return Err(malformed(calls::NextPage::NAME));
+    }
+
+    let mut without_event = page.without_event.iter().peekable();
+    let pair = |(index, row): (usize, Row)| {
+        let event = if without_event.next_if_eq(&&index).is_some() { None } else { events.next() };
+        if event.is_none() && filter.selects(&row) { Err(malformed(calls::NextPage::NAME)) } else { Ok((event, row)) }
+    };
+    rows.into_iter().enumerate().map(pair).collect()
 }
 
 /// `pending_work` returns one of a connector's few constants, so each distinct phrase is kept for good.

@@ -7,8 +7,8 @@
 use crate::{
     Config, SourceOffset, SourcePartition,
     verify::{
-        CatalogFinding, FileCount, FileCoverage, Layout, LostPosition, Presence, ScanOptions, SourceTable, Symptom,
-        Usage,
+        CatalogFinding, Exception, FileCount, FileCoverage, Layout, LostPosition, Presence, ScanOptions, SourceTable,
+        Symptom, Usage,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -57,6 +57,9 @@ crate::declare_extensions! {
 
     /// Begins the scan of a source's table.
     pub ScanSource = "verify.scan_source" { table: String, page_rows: usize } -> ();
+
+    /// Narrows the running scan's [filter](crate::verify::EventFilter). Later pages may lack the events of other rows.
+    pub NarrowEvents = "verify.narrow_events" { exceptions: Vec<(usize, Exception)> } -> ();
 
     /// The sampled tables, each with whether it has a row. The data is a source batch with the events of those rows.
     pub Samples = "verify.samples" { tables: Vec<String> } -> Vec<(String, bool)>;
@@ -116,6 +119,9 @@ pub struct Page {
     /// In a scan of changes, the position and the kind of each row. The row of a truncation is empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) changes: Vec<(i64, ChangeKind)>,
+    /// In a source's scan, the ascending indexes of the rows that have no event.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) without_event: Vec<usize>,
     pub(crate) is_last: bool,
 }
 

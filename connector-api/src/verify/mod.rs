@@ -5,6 +5,7 @@
 //! [extension calls](crate::extension::verify), and runs each scan on a thread of its own.
 
 mod audit;
+mod event_filter;
 mod row;
 mod source;
 mod target;
@@ -12,6 +13,7 @@ mod target;
 use serde::{Deserialize, Serialize};
 
 pub use audit::{FileCount, KeyRange, Presence, ScanOptions, Usage};
+pub use event_filter::{EventFilter, Exception};
 pub use row::{Cell, Column, Kind, Row};
 pub use source::{LostPosition, REPAIR_HEADER, SourceCheck, SourceTable, StoredOffsets};
 pub use target::{CatalogFinding, Effect, FileCoverage, Layout, LoggedChange, TargetCheck, Written};

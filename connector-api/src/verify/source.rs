@@ -1,6 +1,6 @@
 //! What a verification needs from a CDC source.
 
-use super::{Column, Row, ScanOptions, Symptom};
+use super::{Column, EventFilter, Row, ScanOptions, Symptom};
 use crate::{ConnectorError, Result, Setting, SourceOffset, SourcePartition, SourceRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -97,16 +97,16 @@ pub trait SourceCheck: Send {
         each: &mut dyn FnMut(SourceRecord, Row) -> Result<()>,
     ) -> Result<()>;
 
-    /// Like [`Self::scan`], but passes an event only for the rows for which `needs_event` holds. A check can override it to
-    /// save building the others. The proxy of a library or process always calls [`Self::scan`].
+    /// Like [`Self::scan`], but passes an event only for the rows that `filter` selects. A check can override it to save
+    /// building the others. It may still pass their events.
     fn scan_rows(
         &mut self,
         table: &str,
         page_rows: usize,
-        needs_event: &dyn Fn(&Row) -> bool,
+        filter: &EventFilter,
         each: &mut dyn FnMut(Option<SourceRecord>, Row) -> Result<()>,
     ) -> Result<()> {
-        self.scan(table, page_rows, &mut |event, row| each(needs_event(&row).then_some(event), row))
+        self.scan(table, page_rows, &mut |event, row| each(filter.selects(&row).then_some(event), row))
     }
 
     /// The snapshot event of any one row of each table, or `None` for an empty table. The caller scans the tables that the

@@ -225,11 +225,6 @@ pub(crate) fn is_zero_date(kind: &Kind, text: &[u8]) -> bool {
         && !text.iter().any(|byte| matches!(byte, b'1'..=b'9'))
 }
 
-/// Whether a date has a zero for its month or its day, as MySQL allows.
-pub(crate) fn is_incomplete_date(text: &[u8]) -> bool {
-    matches!(text.get(4..10), Some([b'-', b'0', b'0', ..] | [.., b'-', b'0', b'0']))
-}
-
 pub(crate) fn is_epoch(text: &[u8]) -> bool {
     usual_timestamp(text) == Some(0)
 }

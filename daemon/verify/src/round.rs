@@ -33,10 +33,13 @@ use crate::{
 };
 use levada_connector_api::{
     ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord, Value,
-    verify::{Cell, Effect, Kind, Layout, LoggedChange, Row, Symptom, Usage},
+    verify::{Cell, Effect, EventFilter, Kind, Layout, LoggedChange, Row, Symptom, Usage},
 };
 use levada_table_sync::{TableRecord, format::Reload};
-use std::sync::{Arc, OnceLock, mpsc};
+use std::{
+    cell::OnceCell,
+    sync::{Arc, mpsc},
+};
 
 /// The limits of a batch between the two threads of a scan.
 const BATCH_ROWS: usize = 512;
@@ -63,8 +66,8 @@ struct Batch {
     is_full: bool,
 }
 
-/// What the first batch of a scan has shown: which of the later rows need no events, if any. Both threads use it.
-type Shortcut = OnceLock<Option<Verbatim>>;
+/// What the first batch of a scan has shown: which of the later rows need no events, if any.
+type Shortcut = OnceCell<Option<Verbatim>>;
 
 /// What all rounds of a comparison share.
 pub(crate) struct Comparison<'a> {
@@ -326,8 +329,9 @@ impl Round {
 
         // Any other sink may choose a row's table by its values.
         let has_one_table = run.sink.target.is_change_log() || run.sink.host.is_mirror();
-        let shortcut = Arc::new(if is_direct && has_one_table { Shortcut::new() } else { Shortcut::from(None) });
-        let learned = Arc::clone(&shortcut);
+        let shortcut = if is_direct && has_one_table { Shortcut::new() } else { Shortcut::from(None) };
+        let event_filter = Arc::new(EventFilter::default());
+        let scan_filter = Arc::clone(&event_filter);
 
         let scan = move || {
             let (Source { check, stages, .. }, mut pacer) =
@@ -338,8 +342,7 @@ impl Round {
                 let mut batches = std::iter::once(batch).chain(takes_turns.then(Batch::default));
                 batches.try_for_each(|batch| sender.send(batch).map_err(|_| ConnectorError::cancelled()))
             };
-            let needs_event = |row: &Row| learned.get().and_then(Option::as_ref).is_none_or(|it| it.needs_event(row));
-            let scanned = check.scan_rows(&name, control.page_rows(), &needs_event, &mut |record, row| {
+            let scanned = check.scan_rows(&name, control.page_rows(), &scan_filter, &mut |record, row| {
                 if cutter.as_mut().is_some_and(|cutter| cutter.ends_before(&row)) {
                     return Err(ConnectorError::cancelled());
                 }
@@ -376,11 +379,15 @@ impl Round {
         };
         let thread = levada_env::thread::spawn("verify-scan", scan)
             .map_err(|error| ConnectorError::retriable("no thread can be started").caused_by(error))?;
-        let mapped = batches.into_iter().try_for_each(|batch| {
-            if let Some(Some(verbatim)) = shortcut.get() {
-                self.add_verbatim_rows(run, verbatim, &batch.verbatim)?;
+        let mapped = batches.into_iter().try_for_each(|mut batch| {
+            let verbatim_rows = std::mem::take(&mut batch.verbatim);
+            if !batch.rows.is_empty() {
+                self.map_rows(run, feed, batch, &shortcut)?;
             }
-            if batch.rows.is_empty() { Ok(()) } else { self.map_rows(run, feed, batch, &shortcut) }
+
+            let Some(Some(verbatim)) = shortcut.get() else { return Ok(()) };
+            event_filter.narrow(&verbatim.exceptions);
+            self.add_verbatim_rows(run, verbatim, &verbatim_rows)
         });
         let scanned = thread.join().unwrap_or_else(|_| Err(ConnectorError::fatal("the scan panicked")));
         let end = mapped.and(scanned)?;

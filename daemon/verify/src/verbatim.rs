@@ -3,37 +3,33 @@
 //! A target row that matches such a text equals its source row. If the pipeline changes a value after all, the row differs
 //! in the first round, and the next one decides with its event.
 
-use crate::meaning::{is_incomplete_date, normal};
-use levada_connector_api::verify::{Cell, Column, Effect, Kind, Layout, Row};
+use crate::meaning::normal;
+use levada_connector_api::verify::{Cell, Column, Effect, Exception, Kind, Layout, Row};
 use std::sync::Arc;
 
 /// How the rows of a source table lie in their target table.
 pub(crate) struct Verbatim {
     pub layout: Arc<Layout>,
-    /// For each column of the layout, its index in the source's rows.
-    origins: Vec<usize>,
+    /// One for each column of the layout.
+    origins: Vec<Origin>,
     /// The source columns in which some values need an event.
-    exceptions: Vec<(usize, Exception)>,
+    pub exceptions: Vec<(usize, Exception)>,
 }
 
-/// The values of a column that a pipeline may rightly change. A null is never among them.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Exception {
-    /// The column has another form in the target.
-    AnyValue,
-    /// A JSON file has one null for both SQL and JSON.
-    JsonNull,
-    /// MySQL's dates with a zero for the month or the day.
-    IncompleteDate,
+/// Where the source's rows have the value of a target column.
+#[derive(Clone, Copy)]
+struct Origin {
+    column: usize,
+    /// Whether the target stores this boolean as 1 or 0, as MySQL and SQLite do.
+    is_boolean_as_number: bool,
 }
 
-impl Exception {
-    fn applies_to(self, cell: Cell<'_>) -> bool {
-        let Cell::Text(text) = cell else { return false };
-        match self {
-            Self::AnyValue => true,
-            Self::JsonNull => text == b"null",
-            Self::IncompleteDate => is_incomplete_date(text),
+impl Origin {
+    fn cell(self, row: &Row) -> Cell<'_> {
+        match row.get(self.column) {
+            Cell::Text(b"t" | b"true") if self.is_boolean_as_number => Cell::Text(b"1"),
+            Cell::Text(b"f" | b"false") if self.is_boolean_as_number => Cell::Text(b"0"),
+            cell => cell,
         }
     }
 }
@@ -57,29 +53,27 @@ impl Verbatim {
         let mut origins = Vec::new();
         let mut exceptions = Vec::new();
         for (index, column) in layout.columns.iter().enumerate() {
-            let origin = origin(layout, index)?;
-            let from = &source.get(origin)?.kind;
-            let cells = rows.iter().zip(&written).map(|(row, written)| (row.get(origin), written.get(index)));
+            let source_column = origin(layout, index)?;
+            let from = &source.get(source_column)?.kind;
+            let is_boolean_as_number = *from == Kind::Boolean && column.kind == Kind::Number;
+            let origin = Origin { column: source_column, is_boolean_as_number };
 
-            let exception = exception_of(from, &column.kind, cells);
+            let cells = rows.iter().zip(&written).map(|(row, written)| (origin.cell(row), written.get(index)));
+            let exception = exception_of(if is_boolean_as_number { &column.kind } else { from }, &column.kind, cells);
             let is_exact = *from == column.kind && has_exact_keys(from) && exception != Some(Exception::AnyValue);
             if index < layout.key_columns && !is_exact {
                 return None;
             }
 
             origins.push(origin);
-            exceptions.extend(exception.map(|exception| (origin, exception)));
+            exceptions.extend(exception.map(|exception| (source_column, exception)));
         }
         Some(Self { layout: Arc::clone(layout), origins, exceptions })
     }
 
-    pub(crate) fn needs_event(&self, row: &Row) -> bool {
-        self.exceptions.iter().any(|(column, exception)| exception.applies_to(row.get(*column)))
-    }
-
     /// The value that a source row has for a column of the layout.
     pub(crate) fn cell<'a>(&self, row: &'a Row, column: usize) -> Cell<'a> {
-        row.get(self.origins[column])
+        self.origins[column].cell(row)
     }
 }
 
@@ -132,6 +126,7 @@ fn exception_of<'a>(from: &Kind, to: &Kind, cells: impl Iterator<Item = (Cell<'a
 #[cfg(test)]
 mod tests {
     use super::*;
+    use levada_connector_api::verify::EventFilter;
 
     fn row(cells: [&str; 2]) -> Row {
         let mut row = Row::default();
@@ -169,9 +164,24 @@ mod tests {
         ];
         for (from, to, seen, value, needs_event) in cases {
             let verbatim = learned(&from, &to, 1, &[seen]).unwrap();
-            assert_eq!(verbatim.needs_event(&row([value, "2"])), needs_event, "{from:?} {seen:?} {value}");
+            let filter = EventFilter::default();
+            filter.narrow(&verbatim.exceptions);
+
+            assert_eq!(filter.selects(&row([value, "2"])), needs_event, "{from:?} {seen:?} {value}");
             assert_eq!(verbatim.cell(&row([value, "2"]), 0), Cell::Text(b"2"));
         }
+    }
+
+    #[test]
+    fn a_boolean_needs_no_event_if_the_target_stores_it_as_a_number() {
+        let verbatim = learned(&Kind::Boolean, &Kind::Number, 1, &[("t", "1"), ("f", "0")]).unwrap();
+        assert_eq!(verbatim.exceptions, []);
+        assert_eq!(verbatim.cell(&row(["t", "2"]), 1), Cell::Text(b"1"));
+        assert_eq!(verbatim.cell(&row(["f", "2"]), 1), Cell::Text(b"0"));
+        assert_eq!(verbatim.cell(&row(["", "2"]), 1), Cell::Null);
+
+        let inverted = learned(&Kind::Boolean, &Kind::Number, 1, &[("t", "0")]).unwrap();
+        assert_eq!(inverted.exceptions, [(0, Exception::AnyValue)]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::{
         rows,
         verify::{ChangeKind, Page},
     },
-    verify::{LoggedChange, Row},
+    verify::{EventFilter, LoggedChange, Row},
 };
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
@@ -37,6 +37,8 @@ struct Canceller(Arc<Rows>);
 pub(super) struct Rows {
     /// The rows of a full page.
     capacity: usize,
+    /// The rows of a source whose events the worker needs.
+    pub filter: EventFilter,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -58,7 +60,12 @@ impl<T: Send + 'static> Scan<T> {
         read: impl FnOnce(&mut T, &Rows) -> Result<()> + Send + 'static,
     ) -> Result<Self> {
         let capacity = page_rows.clamp(1, MAX_PAGE_ROWS);
-        let rows = Arc::new(Rows { capacity, state: Mutex::default(), changed: Condvar::new() });
+        let rows = Arc::new(Rows {
+            capacity,
+            filter: EventFilter::default(),
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        });
 
         let own = Arc::clone(&rows);
         let run = move || {
@@ -71,6 +78,10 @@ impl<T: Send + 'static> Scan<T> {
             ConnectorError::retriable(format!("the plugin could not start a thread for a scan: {cause}"))
         })?;
         Ok(Self { rows: Canceller(rows), thread })
+    }
+
+    pub(super) fn filter(&self) -> &EventFilter {
+        &self.rows.0.filter
     }
 
     /// The rows that have been read, with their data. A scan's error follows its last row.
@@ -114,8 +125,11 @@ impl Rows {
         self.add(row, |_| {})
     }
 
-    pub(super) fn add_event(&self, event: SourceRecord, row: &Row) -> Result<()> {
-        self.add(row, |state| state.events.push(event))
+    pub(super) fn add_event(&self, event: Option<SourceRecord>, row: &Row) -> Result<()> {
+        self.add(row, |state| match event {
+            Some(event) => state.events.push(event),
+            None => state.page.without_event.push(state.page.rows),
+        })
     }
 
     pub(super) fn add_change(&self, position: i64, change: LoggedChange<'_>) -> Result<()> {
@@ -130,8 +144,8 @@ impl Rows {
     fn add(&self, row: &Row, add_details: impl FnOnce(&mut State)) -> Result<()> {
         let mut state = self.lock();
         rows::write(&mut state.data, row);
-        state.page.rows += 1;
         add_details(&mut state);
+        state.page.rows += 1;
 
         if self.is_full(&state) {
             self.changed.notify_all();

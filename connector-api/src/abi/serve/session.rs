@@ -8,8 +8,9 @@ use crate::{
         Extension, Response, respond, respond_with_data, rows,
         verify::{
             Barrier, BarrierSignal, Causes, CheckPresence, CompareCatalog, EffectHead, EndScan, Example,
-            FindLostPosition, GetFileCoverage, GetUsage, HasPendingCascades, HasReached, HasRepaired, NextPage, Opened,
-            PendingWork, Project, Projected, RepairSignal, Reread, Samples, ScanSource, ScanTarget, SetOptions, Tables,
+            FindLostPosition, GetFileCoverage, GetUsage, HasPendingCascades, HasReached, HasRepaired, NarrowEvents,
+            NextPage, Opened, PendingWork, Project, Projected, RepairSignal, Reread, Samples, ScanSource, ScanTarget,
+            SetOptions, Tables,
         },
     },
     verify::{Effect, Layout, SourceCheck, TargetCheck},
@@ -57,7 +58,7 @@ impl Session {
             (ScanSource::NAME, _) => respond(request, |ScanSource { table, page_rows }| {
                 self.begin_scan(page_rows, move |check, rows| match check {
                     Check::Source(check) => {
-                        check.scan(&table, page_rows, &mut |event, row| rows.add_event(event, &row))
+                        check.scan_rows(&table, page_rows, &rows.filter, &mut |event, row| rows.add_event(event, &row))
                     }
                     Check::Target(_) => Err(out_of_order()),
                 })
@@ -73,6 +74,10 @@ impl Session {
                 })
             }),
             (NextPage::NAME, State::Scanning(scan)) => respond_with_data(request, |NextPage {}, _| scan.next_page()),
+            (NarrowEvents::NAME, State::Scanning(scan)) => respond(request, |NarrowEvents { exceptions }| {
+                scan.filter().narrow(&exceptions);
+                Ok(())
+            }),
             (EndScan::NAME, _) => respond(request, |EndScan {}| self.end_scan()),
             (_, State::Open(Check::Source(check))) => of_source(&mut **check, name, request),
             (_, State::Open(Check::Target(check))) => of_target(&mut **check, name, request),

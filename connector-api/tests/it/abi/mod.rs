@@ -11,5 +11,6 @@ mod presets;
 mod rejected;
 mod rust_connector;
 mod shims;
+mod source_scans;
 mod table_stops;
 mod transforms;

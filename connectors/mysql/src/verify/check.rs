@@ -18,7 +18,9 @@ use crate::{
 use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, SourceOffset, SourceRecord, Value,
     packed::PolledRecord,
-    verify::{self, Kind, LostPosition, Row, ScanOptions, SourceCheck, SourceTable, StoredOffsets, Symptom},
+    verify::{
+        self, EventFilter, Kind, LostPosition, Row, ScanOptions, SourceCheck, SourceTable, StoredOffsets, Symptom,
+    },
 };
 use levada_connector_debezium::{envelope::SnapshotMark, logical::missing, offset::partition, repair};
 use levada_connector_jdbc::RecentSession;
@@ -301,14 +303,15 @@ impl SourceCheck for Verifier {
         page_rows: usize,
         each: &mut dyn FnMut(SourceRecord, Row) -> api::Result<()>,
     ) -> api::Result<()> {
-        self.scan_rows(name, page_rows, &|_| true, &mut |event, row| event.map_or(Ok(()), |event| each(event, row)))
+        let mut with_event = |event: Option<SourceRecord>, row| event.map_or(Ok(()), |event| each(event, row));
+        self.scan_rows(name, page_rows, &EventFilter::default(), &mut with_event)
     }
 
     fn scan_rows(
         &mut self,
         name: &str,
         page_rows: usize,
-        needs_event: &dyn Fn(&Row) -> bool,
+        events: &EventFilter,
         each: &mut dyn FnMut(Option<SourceRecord>, Row) -> api::Result<()>,
     ) -> api::Result<()> {
         let mut session = self.recent_session()?;
@@ -323,7 +326,7 @@ impl SourceCheck for Verifier {
                 let shown = value.and_then(|value| codec.shown(value));
                 text::push(column, shown.as_ref().map(String::as_bytes).or(value), &mut texts);
             }
-            if !needs_event(&texts) {
+            if !events.selects(&texts) {
                 return each(None, texts);
             }
 

@@ -21,7 +21,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, ConnectorError, SourceOffset, SourceRecord,
     packed::{PolledRecord, RowBuffer},
-    verify::{Column, Kind, LostPosition, Row, ScanOptions, SourceCheck, SourceTable, StoredOffsets, Symptom},
+    verify::{
+        Column, EventFilter, Kind, LostPosition, Row, ScanOptions, SourceCheck, SourceTable, StoredOffsets, Symptom,
+    },
 };
 use levada_connector_debezium::{repair, signal::Signal};
 use levada_connector_jdbc::RecentSession;
@@ -393,14 +395,15 @@ impl SourceCheck for Verifier {
         page_rows: usize,
         each: &mut dyn FnMut(SourceRecord, Row) -> api::Result<()>,
     ) -> api::Result<()> {
-        self.scan_rows(name, page_rows, &|_| true, &mut |event, row| event.map_or(Ok(()), |event| each(event, row)))
+        let mut with_event = |event: Option<SourceRecord>, row| event.map_or(Ok(()), |event| each(event, row));
+        self.scan_rows(name, page_rows, &EventFilter::default(), &mut with_event)
     }
 
     fn scan_rows(
         &mut self,
         name: &str,
         page_rows: usize,
-        needs_event: &dyn Fn(&Row) -> bool,
+        events: &EventFilter,
         each: &mut dyn FnMut(Option<SourceRecord>, Row) -> api::Result<()>,
     ) -> api::Result<()> {
         let (moment, (info, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
@@ -413,7 +416,7 @@ impl SourceCheck for Verifier {
         read_lines(&self.runtime, &self.config, &self.options, &mut self.session, &read, next.as_ref(), &mut |line| {
             let mut row = Row::with_capacity(names.len(), line.len());
             split_line(line, &mut row);
-            if !needs_event(&row) {
+            if !events.selects(&row) {
                 return each(None, row);
             }
 

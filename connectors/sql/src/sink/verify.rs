@@ -213,7 +213,13 @@ fn write_text(cell: Read<'_>, is_binary: bool, out: &mut Vec<u8>) {
 }
 
 fn push(cell: Read<'_>, is_binary: bool, text: &mut Vec<u8>, row: &mut Row) {
-    text.clear();
-    write_text(cell, is_binary, text);
-    row.push(if matches!(cell, Read::Null) { Cell::Null } else { Cell::Text(text) });
+    match cell {
+        Read::Null => row.push(Cell::Null),
+        Read::Bytes(bytes) if !is_binary => row.push(Cell::Text(bytes)),
+        _ => {
+            text.clear();
+            write_text(cell, is_binary, text);
+            row.push(Cell::Text(text));
+        }
+    }
 }
