@@ -9,7 +9,7 @@ use crate::{
 use levada_connector_api::TableCondition;
 use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{Outcome, Review, Revision, TableRecord, Verdict, target::DeleteLimit};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A source's tables before their copies in one sink are compared. A later change stays open, whatever the result.
 pub struct Baseline {
@@ -81,7 +81,8 @@ impl Comparison {
         let pipeline = turn.pipeline;
         let sink = pipeline.sink(&scope.sink);
 
-        let records = pipeline.records.iter().filter(|record| scope.tables.contains(&record.table));
+        let tables: BTreeSet<_> = scope.tables.iter().collect();
+        let records = pipeline.records.iter().filter(|record| tables.contains(&record.table));
         let no_reviews = BTreeMap::new();
         let known = sink.map_or(&no_reviews, |sink| &sink.connector.reviews);
         let baseline = Baseline::new(records, pipeline.is_mirror(), known);

@@ -90,6 +90,9 @@ pub trait Host {
     /// The committed offsets of a source, without those of the tables that [`Self::only_tables`] lacks.
     fn source_offsets(&self, source: &str) -> Result<Vec<(SourcePartition, SourceOffset)>>;
 
+    /// The same without those of any table.
+    fn source_position(&self, source: &str) -> Result<Vec<(SourcePartition, SourceOffset)>>;
+
     /// Sends a signal to a source's tasks. It may be lost.
     fn signal(&self, source: &str, signal: TaskSignal);
 

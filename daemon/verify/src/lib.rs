@@ -29,6 +29,7 @@ mod probe;
 mod reach;
 mod renames;
 mod repair;
+mod repair_signals;
 mod report;
 mod round;
 mod run;
@@ -47,4 +48,4 @@ pub use report::{
     Values, Verdict,
 };
 pub use run::run;
-pub use tables::is_called;
+pub use tables::names_of;

@@ -5,25 +5,22 @@ use crate::{
     entry::{Detail, Origin},
     failure::is_transient,
     feed::{Feed, Sink},
-    host::Source,
     log::Log,
+    repair_signals::RepairSignals,
     report::{Difference, RepairReport, Request},
     round::Comparison,
     tables::{Table, Tables},
     written::WrittenKeys,
 };
 use levada_connector_api::{
-    Result, TaskSignal,
+    Result,
     verify::{Effect, Symptom},
 };
-use levada_env::{Instant, Rng, SystemRng, time::Duration};
-use std::{cell::Cell, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 /// The limits of one signal.
 const SIGNAL_KEYS: usize = 4096;
 const SIGNAL_BYTES: usize = 128 << 10;
-/// The time after which a signal is sent again, because its task may have restarted.
-const RESEND: Duration = Duration::from_secs(10);
 
 /// The keys of one source table that wait to be sent.
 #[derive(Default)]
@@ -87,6 +84,7 @@ fn send_all(
 ) -> Result<BTreeMap<usize, u64>> {
     let Comparison { control, sink, feeds, tables, repairs, .. } = run;
     let log = Log { host: sink.host, control };
+    let mut signals = RepairSignals::new(log);
     let mut waiting: BTreeMap<(usize, usize), Keys> = BTreeMap::new();
     control.set_phase("repairing".to_owned());
     let (mut previous, mut foreign) = (None, BTreeMap::new());
@@ -116,14 +114,21 @@ fn send_all(
         }
         if keys.seen.len() + keys.derived.len() >= SIGNAL_KEYS || keys.bytes >= SIGNAL_BYTES {
             let kept = foreign.entry(entry.table).or_default();
-            report.sent += send(&feeds[feed], std::mem::take(keys), (step, kept), sink, tables, log)?;
+            let keys = repairable(&feeds[feed], std::mem::take(keys), (step, kept), sink, tables, log)?;
+            report.sent += keys.len() as u64;
+            signals.add(&feeds[feed], &keys)?;
         }
         Ok(())
     })?;
+
     for ((table, feed), keys) in waiting {
         let kept = foreign.entry(table).or_default();
-        reports.entry(table).or_default().sent += send(&feeds[feed], keys, (step, kept), sink, tables, log)?;
+        let keys = repairable(&feeds[feed], keys, (step, kept), sink, tables, log)?;
+        reports.entry(table).or_default().sent += keys.len() as u64;
+        signals.add(&feeds[feed], &keys)?;
     }
+    signals.flush()?;
+
     foreign.retain(|_, rows| *rows > 0);
     Ok(foreign)
 }
@@ -158,15 +163,15 @@ fn source_key(feed: &Feed, table: &Table, cells: &[Option<String>]) -> Option<Ve
     feed.table.key.iter().map(value).collect::<Option<Vec<_>>>().filter(|key| !key.is_empty())
 }
 
-/// Sends keys, and waits until their events are committed. Returns how many were sent, and adds those of other writers' rows to `kept`.
-fn send(
+/// The keys that a repair may send. Adds the number of other writers' rows to `kept`.
+fn repairable(
     feed: &Feed,
     keys: Keys,
     (step, kept): (Step<'_>, &mut u64),
     sink: &mut Sink<'_>,
     tables: &mut Tables,
     log: Log<'_>,
-) -> Result<u64> {
+) -> Result<Vec<Vec<String>>> {
     let (source, name, mut all) = (&mut *feed.source.lock(), &feed.table.name, keys.seen);
     let mut untested: Vec<_> = keys.derived.chunks(256).collect();
     while let Some(group) = untested.pop() {
@@ -196,24 +201,5 @@ fn send(
             Err(_) => untested.extend(group.chunks(group.len().div_ceil(2)).filter(|_| group.len() > 1)),
         }
     }
-    if all.is_empty() {
-        return Ok(0);
-    }
-    let (Source { name: connector, check, .. }, id) = (&*source, format!("repair-{:016x}", SystemRng.next_u64()));
-    let (text, sent_at) = (check.repair_signal(&id, name, &all), Cell::new(None::<Instant>));
-    check.take_error()?;
-
-    let prompt = || {
-        if sent_at.get().is_none_or(|sent_at| sent_at.elapsed() >= RESEND) {
-            sent_at.set(Some(Instant::now()));
-            log.host.signal(connector, TaskSignal { id: id.clone(), text: text.clone(), next: None });
-        }
-        log.host.demand_commit(connector);
-    };
-    let has_repaired = || {
-        let has_repaired = check.has_repaired(&id, &log.host.source_offsets(connector)?);
-        check.take_error().map(|()| has_repaired)
-    };
-    log.wait(connector, prompt, has_repaired)?;
-    Ok(all.len() as u64)
+    Ok(all)
 }

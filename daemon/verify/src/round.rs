@@ -28,7 +28,7 @@ use crate::{
     renames::Renames,
     report::{Completeness, Difference, RowReport, Values, Verdict},
     spill::Spill,
-    tables::{Binding, Table, Tables, is_called, shown},
+    tables::{Binding, Table, Tables, names_of, shown},
     verbatim::Verbatim,
 };
 use levada_connector_api::{
@@ -38,6 +38,7 @@ use levada_connector_api::{
 use levada_table_sync::{TableRecord, format::Reload};
 use std::{
     cell::OnceCell,
+    collections::BTreeSet,
     sync::{Arc, mpsc},
 };
 
@@ -76,8 +77,8 @@ pub(crate) struct Comparison<'a> {
     pub sink: Sink<'a>,
     pub feeds: Vec<Feed>,
     pub tables: Tables,
-    /// The names of the source or target tables to compare. An empty list selects all.
-    pub chosen: Vec<String>,
+    /// The names of the source or target tables to compare. An empty set selects all.
+    pub chosen: BTreeSet<String>,
     /// The confirmed differences that a repair may correct.
     pub repairs: Spill,
     /// Set if an audit compares a range of its table.
@@ -85,14 +86,14 @@ pub(crate) struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// Whether a table or one of its source tables has this name, with or without its schema.
-    pub(crate) fn is_called(&self, table: &Table, wanted: &str) -> bool {
-        let matches = |name: &str| is_called(name, wanted);
-        matches(&table.layout.table) || table.feeds.iter().any(|feed| matches(&self.feeds[*feed].table.name))
+    /// The names that choose a table: its own and those of its source tables.
+    pub(crate) fn names<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a str> {
+        let of_sources = table.feeds.iter().map(|feed| &self.feeds[*feed].table.name);
+        std::iter::once(&table.layout.table).chain(of_sources).flat_map(|name| names_of(name))
     }
 
     pub(crate) fn is_chosen(&self, table: usize) -> bool {
-        self.chosen.is_empty() || self.chosen.iter().any(|wanted| self.is_called(&self.tables.all[table], wanted))
+        self.chosen.is_empty() || self.names(&self.tables.all[table]).any(|name| self.chosen.contains(name))
     }
 
     /// Whether a source routes rows by value to a table that no probe has reached. Any source table may then feed any target.

@@ -54,13 +54,12 @@ pub fn run(
     }
     let repaired = repair(&mut first).map(|repairs| {
         let named = |(table, repair): (usize, RepairReport)| (first.tables.all[table].layout.table.clone(), repair);
-        repairs.into_iter().map(named).collect::<Vec<_>>()
+        repairs.into_iter().map(named).collect::<HashMap<_, _>>()
     });
     drop(first);
-    let outcome = repaired.and_then(|repairs| {
+    let outcome = repaired.and_then(|mut repairs| {
         // A table that rows reach by value can be found only through its source tables.
-        let is_changed =
-            |report: &&TableReport| repairs.iter().any(|(name, own)| *name == report.table && own.sent > 0);
+        let is_changed = |report: &&TableReport| repairs.get(&report.table).is_some_and(|repair| repair.sent > 0);
         let changed: Vec<_> =
             reports.iter().filter(is_changed).flat_map(|report| report.source_tables.clone()).collect();
         let again = if changed.is_empty() {
@@ -68,10 +67,12 @@ pub fn run(
         } else {
             reports_of(&compare(host, &sources, &mut stages, control, &changed)?)
         };
-        for (name, repair) in repairs {
-            let Some(report) = reports.iter_mut().find(|report| report.table == name) else { continue };
-            if let Some(new) = again.iter().find(|new| new.table == name) {
-                report.clone_from(new);
+
+        let mut again: HashMap<_, _> = again.into_iter().map(|report| (report.table.clone(), report)).collect();
+        for report in &mut reports {
+            let Some(repair) = repairs.remove(&report.table) else { continue };
+            if let Some(new) = again.remove(&report.table) {
+                *report = new;
             }
             report.repair = Some(repair);
         }
@@ -107,7 +108,7 @@ fn compare<'a>(
         sink: Sink { host, stages, target: host.open_target()? },
         feeds: Vec::new(),
         tables: Tables::new(SystemRng.next_u64()),
-        chosen: chosen.to_vec(),
+        chosen: chosen.iter().cloned().collect(),
         repairs: Spill::new(host.spill_file()?),
         slice: None,
     };
@@ -319,8 +320,8 @@ fn add_feed(run: &mut Comparison<'_>, probed: Probed) {
 
 /// Removes the tables that were not chosen from the comparison, as far as their source tables are known.
 fn select(run: &mut Comparison<'_>) -> Result<()> {
-    let is_known = |wanted: &&String| run.tables.all.iter().any(|table| run.is_called(table, wanted));
-    if let Some(unknown) = run.chosen.iter().find(|wanted| !is_known(wanted)) {
+    let names: BTreeSet<_> = run.tables.all.iter().flat_map(|table| run.names(table)).collect();
+    if let Some(unknown) = run.chosen.iter().find(|wanted| !names.contains(wanted.as_str())) {
         let known: Vec<_> = run.tables.all.iter().take(20).map(|table| table.layout.table.as_str()).collect();
         return Err(ConnectorError::config(format!(
             "the sink has no table {unknown}; it has: {}. If the sink routes rows there by value, name their source table",

@@ -162,9 +162,9 @@ impl Table {
     }
 }
 
-/// Whether a table with this qualified name is meant by `wanted`, which may lack its schema.
-pub fn is_called(name: &str, wanted: &str) -> bool {
-    name == wanted || name.split_once('.').is_some_and(|(_, short)| short == wanted)
+/// The names by which a user may choose a table: its qualified name, and the same without its schema.
+pub fn names_of(table: &str) -> impl Iterator<Item = &str> {
+    std::iter::once(table).chain(table.split_once('.').map(|(_, short)| short))
 }
 
 /// A value for a report.

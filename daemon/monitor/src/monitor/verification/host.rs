@@ -30,7 +30,7 @@ use levada_reconciler::ListedTable;
 use levada_table_sync::{TableRecord, resync_remedy};
 use levada_telemetry::secrets;
 use levada_transforms::Chained;
-use levada_verify::{Control, Drained, Host, Obstacle, Source, SpillFile, Stages, TableReport, is_called};
+use levada_verify::{Control, Drained, Host, Obstacle, Source, SpillFile, Stages, TableReport, names_of};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -302,9 +302,10 @@ impl Worker<'_> {
             return Ok(());
         }
 
-        let mut called = self.tables(|name, _| chosen.iter().any(|wanted| is_called(name, wanted)))?;
+        let chosen: BTreeSet<_> = chosen.iter().map(String::as_str).collect();
+        let mut called = self.tables(|table, _| names_of(table).any(|name| chosen.contains(name)))?;
         called.retain(|record| !record.is_gone && self.subscribes(&record.topic));
-        if !chosen.iter().all(|wanted| called.iter().any(|record| is_called(&record.table, wanted))) {
+        if !chosen.is_subset(&called.iter().flat_map(|record| names_of(&record.table)).collect()) {
             return Ok(());
         }
 
@@ -446,6 +447,10 @@ impl Host for Worker<'_> {
     fn source_offsets(&self, source: &str) -> Result<Vec<(SourcePartition, SourceOffset)>> {
         let is_needed = |table: &str, _: &str| self.only_tables.as_ref().is_none_or(|tables| tables.contains(table));
         self.call(self.services.offsets.of_tables(source, is_needed))
+    }
+
+    fn source_position(&self, source: &str) -> Result<Vec<(SourcePartition, SourceOffset)>> {
+        self.call(self.services.offsets.of_tables(source, |_, _| false))
     }
 
     fn signal(&self, source: &str, signal: TaskSignal) {
