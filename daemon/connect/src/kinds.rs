@@ -89,8 +89,8 @@ levada_connector_api::declare_kinds! {
     /// topics. Resume that source if it is paused.
     pub(crate) OLD_VALUES_AHEAD = "old_values_ahead", None, WithCondition;
 
-    /// Before the upgrade from 0.5.0, a sink has begun with records from before a mask or an exclusion, so its target may have the
-    /// hidden values in clear. Replace the sink and erase its target, or dismiss the report if the target may have them.
+    /// A sink has begun with records from before a mask or an exclusion, so its target may have the hidden values in
+    /// clear. Replace the sink and erase its target, or dismiss the report if the target may have them.
     pub OLD_VALUES_READ = "old_values_read", ExposedData, AtDismissal;
 
     /// A sink holds records beyond [the default retention](../guides/configuration.md#keep-records-longer), which are
@@ -133,8 +133,8 @@ levada_connector_api::declare_kinds! {
     /// or warehouse, or delete it. An Iceberg sink also reports this if its warehouse is in the folder of a table's files.
     pub SHARED_FOLDER = "shared_folder", WrongData, WithCondition => Rejected;
 
-    /// Under release 0.5.0, a task has accepted a signal and has not stored it, or the signal topic was replaced and its
-    /// first signals are skipped. The requested snapshot may then never run. Resend the signal.
+    /// A task has accepted a signal and has not stored it, or the signal topic was replaced and its first signals are
+    /// skipped. The requested snapshot may then never run. Resend the signal.
     pub SIGNAL_LOST = "signal_lost", None, AtDismissal, notable;
 
     /// A sink with `preset=changes` or `preset=mirror` has skipped records of a table, or sent them to its dead letter

@@ -18,8 +18,8 @@ levada_connector_api::declare_kinds! {
     /// `masking.exempt.list` and run `levada resync`.
     pub(crate) COMPUTED_COLUMN_WITHHELD = "computed_column_withheld", MissingData, WithCondition;
 
-    /// Only a worker of release 0.5.0 or earlier reports this: a captured table may have the rows of an excluded one. Upgrade the
-    /// worker, which then [leaves the table out](../guides/masking.md#columns-and-tables-that-are-left-out).
+    /// A captured table may have the rows of an excluded one. [Upgrade](../guides/upgrading.md) the worker that reports
+    /// this, which then [leaves the table out](../guides/masking.md#columns-and-tables-that-are-left-out).
     pub(crate) EXCLUDED_ROWS_CAPTURED = "excluded_rows_captured", ExposedData, WithCondition => TableStops;
 
     /// A renamed column keeps the mask or exclusion of its former name, although the configuration does not show that.
