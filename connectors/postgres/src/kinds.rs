@@ -49,9 +49,8 @@ levada_connector_api::declare_kinds! {
     /// `BYPASSRLS`, or a policy with `USING (true)`. A read that has waited for that needs no command.
     pub(crate) ROW_SECURITY = "row_security", MissingData, WithCondition => TableStops;
 
-    /// Several tables have the same topic, so their records are mixed. A table now [gets a topic of its
-    /// own](cdc.md#colliding-names), but it keeps one that a release before 0.6.0 has given it. Rename or exclude all but
-    /// one.
+    /// Several tables have the same topic, so their records are mixed. A new table [gets a topic of its
+    /// own](cdc.md#colliding-names), but tables that already share one keep it. Rename or exclude all but one.
     pub(crate) SHARED_TOPIC = "shared_topic", WrongData, WithCondition => Repaired;
 
     /// The replication slot has advanced beyond the last checkpoint, because it reached [a bound that protects the
