@@ -1,5 +1,6 @@
 //! Opens an input file, and decompresses it by its extension or its content.
 
+use levada_connector_api::Bytes;
 use levada_connector_support::local_files;
 use levada_formats::{
     FormatError, ReadLimits, Result, XZ_MEMORY_KIB,
@@ -16,6 +17,8 @@ pub(crate) type Input = Box<dyn Read + Send>;
 
 /// A larger content needs a [`Checksum`] in steps, so that the poll returns in time.
 const MAX_CHECKSUM_BYTES: u64 = 64 << 20;
+/// The size up to which a file may be read into memory.
+const SMALL_FILE_BYTES: u64 = 256 << 10;
 const JAVA_SNAPPY: &[u8] = b"\x82SNAPPY\0";
 
 fn failed(cause: impl std::fmt::Display) -> FormatError {
@@ -140,6 +143,17 @@ pub(crate) fn open(raw: &RawFile) -> Result<File> {
     let mut file = raw.file.try_clone().map_err(failed)?;
     file.rewind().map_err(failed)?;
     Ok(file)
+}
+
+/// All bytes of a small file, without decompression.
+pub(crate) fn content_if_small(raw: &RawFile) -> Result<Option<Bytes>> {
+    if raw.length > SMALL_FILE_BYTES {
+        return Ok(None);
+    }
+
+    let mut content = Vec::with_capacity(raw.length as usize);
+    open(raw)?.take(raw.length).read_to_end(&mut content).map_err(failed)?;
+    Ok(Some(content.into()))
 }
 
 /// The decompressed bytes.

@@ -109,12 +109,17 @@ impl FileFormat {
                     read: 0,
                 })
             }
-            Self::Parquet => {
-                let reader = ParquetReader::open_with(input::open(file)?, limits, Unsigned64::Decimal)?;
-                Box::new(Records { reader: Box::new(reader), read: 0 })
-            }
+            Self::Parquet => Box::new(Records { reader: Box::new(open_parquet(file, limits)?), read: 0 }),
             Self::Excel(sheet, table) => Box::new(ExcelReader::open(input::open(file)?, sheet, table, limits)?),
         })
+    }
+}
+
+/// The library makes several system calls for each page of a file, which cost more than decoding a small file.
+fn open_parquet(file: &RawFile, limits: ReadLimits) -> Result<ParquetReader> {
+    match input::content_if_small(file)? {
+        Some(content) => ParquetReader::open_with(content, limits, Unsigned64::Decimal),
+        None => ParquetReader::open_with(input::open(file)?, limits, Unsigned64::Decimal),
     }
 }
 
