@@ -104,12 +104,16 @@ async fn observe(
     let topics: Vec<_> = existing.iter().filter(|topic| members.has_topic(topic)).cloned().collect();
     let mut tables = BTreeMap::new();
     let mut unverified = BTreeMap::new();
+    let mut has_all_tables = false;
     for sink in &sink_names {
         add_sink_facts(&mut facts, cx, members, sink, &copies);
         facts.sink_reports = cx.monitor.reports(sink);
 
         let mut found = tables_of(&facts, members, &topics);
+        let count = found.len();
         found.retain(|table| table.topic.as_ref().is_none_or(|topic| members.is_read_by(sink, topic)));
+        has_all_tables |= found.len() == count;
+
         if !facts.verdicts.is_empty() {
             unverified.insert(sink, table_summary::unverified(&found, &topics));
         }
@@ -131,8 +135,10 @@ async fn observe(
         feed: Feed { source: source.clone(), ..Feed::default() },
         ..SinkFacts::default()
     };
-    for table in tables_of(&facts, members, &topics) {
-        tables.entry(table.table.clone()).or_insert(table);
+    if !has_all_tables {
+        for table in tables_of(&facts, members, &topics) {
+            tables.entry(table.table.clone()).or_insert(table);
+        }
     }
 
     table_summary::withdraw_equal(&mut tables, unverified.values().flatten());
