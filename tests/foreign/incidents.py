@@ -104,7 +104,7 @@ def lost_slot(shop: Shop) -> Expected:
     shop.pg.sql("SELECT pg_drop_replication_slot('levada_changes_shop')")
     shop.order()
     shop.run("connectors", "resume", "shop")
-    return Expected("shop lake", "slot", "levada resync shop --all --max-deletes all", repair="levada repair shop --max-deletes all")
+    return Expected("shop lake", "slot", "`levada resync shop --all`", repair="levada repair shop --max-deletes all")
 
 
 def wrong_password(shop: Shop) -> Expected:
@@ -132,8 +132,10 @@ def full_bucket(shop: Shop) -> Expected:
     rejected_methods.update(["PUT", "POST"])
     shop.order()
 
-    # Only that table stops, and a repair retries it.
-    return Expected("lake", "The bucket is full", "by itself", rejected_methods.clear, repair="levada repair shop")
+    # The store reports its quota with the status of denied access, so the action also offers a new secret key.
+    secret_file = shop.node.directory / "secret"
+    secret_file.write_text("second-secret\n")
+    return Expected("lake", "The bucket is full", "levada connectors restart lake", rejected_methods.clear, value=str(secret_file))
 
 
 def dropped_key(shop: Shop) -> Expected:

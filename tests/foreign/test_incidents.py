@@ -90,7 +90,7 @@ def test_an_incident_is_one_problem_that_its_action_ends(
 
         printed = shop.run("why")
         assert printed.count("What happened:") == 1
-        assert expected.action in printed
+        assert expected.action in printed, printed
         assert re.findall("`(levada repair .*)`", printed) == ([expected.repair] if expected.repair else []), printed
 
         # A script neither deletes rows unasked, nor does what only a person can.

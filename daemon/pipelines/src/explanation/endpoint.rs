@@ -68,7 +68,9 @@ impl<'a> Endpoint<'a> {
             }
             Self::Path(_) if is_denied => format!("Check that {self} exists, and that the node's user may use it."),
             _ if is_denied => {
-                format!("Renew the credentials for {self}, or restore their permissions, and check that it exists.")
+                format!(
+                    "Renew the credentials for {self}, or restore their permissions, and check that it exists and is within its quota."
+                )
             }
             Self::Path(_) => {
                 format!("Check that {self} is mounted and has space, or correct what else the error names.")
