@@ -172,6 +172,16 @@ fn a_file_that_contradicts_earlier_rows_waits_unless_it_replaces_them() {
 }
 
 #[test]
+fn a_decimal_comma_does_not_contradict_whole_dollars() {
+    let world = World::new();
+    world.write("in/a.csv", "id,amount\n1,\"$3,915\"\n2,$610\n");
+    assert_eq!(table(&world, &[], "1").0, "1|3915 2|610");
+
+    world.write("in/b.csv", "id;amount\n3;5.190,25\n4;826,50\n");
+    assert_eq!(table(&world, &[], "2").0, "3|5190.25 4|826.5");
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_large_file_is_recognized_after_its_compression() {
     let world = World::new();

@@ -226,7 +226,7 @@ impl TopicColumns {
         if self.contradicted(column).is_some() {
             next.guesses.remove(name);
         }
-        if let Some((notation, Basis::OtherFiles | Basis::Default)) = decision.choice {
+        if let Some(notation) = guessed_notation(decision) {
             let first = Guess { is_european: notation == Notation::European, rows: self.rows, has_more: false };
             let guess = next.guesses.entry(name.clone()).or_insert(first);
             guess.has_more |= guess.rows != self.rows;
@@ -240,6 +240,18 @@ impl TopicColumns {
         next.currencies.extend(kept.currency.map(|currency| (name.clone(), currency.to_string())));
         next.absent.remove(name);
         next.columns.insert(name.clone(), column.has_type.then(|| stored(kept)));
+    }
+}
+
+/// The notation of a column's cells, if a later file can still contradict it.
+fn guessed_notation(decision: &Decision) -> Option<Notation> {
+    // `$1,200` in a comma-separated file is 1200, however another program writes its files.
+    let has_whole_amounts = decision.column.kind == Kind::Integer && decision.column.currency.is_some();
+
+    match decision.choice? {
+        (_, Basis::File) => None,
+        (_, Basis::Default) if has_whole_amounts => None,
+        (notation, Basis::Default | Basis::OtherFiles) => Some(notation),
     }
 }
 
