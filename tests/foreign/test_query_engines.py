@@ -180,15 +180,20 @@ def with_trino(lake: Lake) -> list[tuple]:
                "-Dconfig=etc/config.properties", "-cp", f"{server}/lib/*", "io.trino.server.TrinoServer"]
     with iceberg_servers.listening(command, port, home / "log"):
         levada.wait_for(lambda: "SERVER STARTED" in (home / "log").read_text(), 240, (home / "log").read_text)
-        return trino_rows(f"http://127.0.0.1:{port}", lake.block("Trino", "sql"))
+
+        # A started server has yet to discover its own worker.
+        return levada.wait_for(lambda: trino_rows(f"http://127.0.0.1:{port}", lake.block("Trino", "sql")), 120, "Trino returns rows")
 
 
-def trino_rows(url: str, query: str) -> list[tuple]:
+def trino_rows(url: str, query: str) -> list[tuple] | None:
     user = {"X-Trino-User": "test"}
     page, rows = requests.post(f"{url}/v1/statement", data=query, headers=user, timeout=60).json(), []
     while "nextUri" in page:
         page = requests.get(page["nextUri"], headers=user, timeout=60).json()
         rows += page.get("data", [])
+
+    if page.get("error", {}).get("errorName") == "NO_NODES_AVAILABLE":
+        return None
 
     assert "error" not in page, page["error"]
     return [(key, item, float(amount)) for key, item, amount in rows]
