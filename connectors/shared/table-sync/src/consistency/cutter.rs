@@ -265,6 +265,8 @@ impl Cutter {
         let mut cut = std::mem::take(&mut self.delta);
         self.listed = if ends.is_some() { 0 } else { self.listed + cut.offsets.len() + cut.tables.len() };
         let interval = self.full_interval(&cut);
+        let former_ids = self.former_ids(&cut, ends.as_deref().unwrap_or_default());
+
         self.offsets.extend(cut.offsets.clone());
         self.topic_ids.extend(cut.topic_ids.clone());
         if let Some(ends) = ends {
@@ -286,8 +288,26 @@ impl Cutter {
             self.full_at = Duration::MAX;
         }
         self.full_at = self.full_at.min(now + interval);
+
+        // Under its new id, a sink would wait for such an offset until the new topic is as long as the deleted one.
+        if !former_ids.is_empty() {
+            cut.topic_ids.extend(former_ids);
+            self.full_at = Duration::ZERO;
+        }
+
         self.sequence = self.sequence.saturating_add(1);
         Cut { sequence: self.sequence, position: self.boundary.position.clone(), time_ms: self.boundary.time_ms, ..cut }
+    }
+
+    /// The former ids of the recreated topics whose offsets in `delta` may have been acknowledged before their deletion.
+    fn former_ids(&self, delta: &Cut, ends: &[(String, i64)]) -> Vec<(String, String)> {
+        let former_id = |(topic, end): &(String, i64)| {
+            let former = self.topic_ids.get(topic)?;
+            let is_recreated = delta.topic_ids.get(topic)? != former;
+            let is_beyond_end = delta.offsets.get(topic)? > end;
+            (is_recreated && is_beyond_end).then(|| (topic.clone(), former.clone()))
+        };
+        ends.iter().filter_map(former_id).collect()
     }
 
     /// The longest time from this cut to the next full one.

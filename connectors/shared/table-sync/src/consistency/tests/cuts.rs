@@ -99,6 +99,22 @@ fn the_offsets_of_a_deleted_topic_do_not_apply_to_its_successor() {
 }
 
 #[test]
+fn no_cut_gives_a_recreated_topic_the_end_of_the_deleted_one() {
+    let new_id = "new".to_owned();
+
+    for mut cutter in [cutter(1, None), cutter(1, None).of_change_log("s.".to_owned())] {
+        full_cut(&mut cutter, "old", 900);
+        cutter.acknowledged("s.a", Some(1000));
+        cutter.acknowledged("s.a", Some(3));
+        assert_eq!(full_cut(&mut cutter, &new_id, 3).end_offset("s.a", Some(&new_id)), None);
+
+        assert!(cutter.needs_ends());
+        assert_eq!(full_cut(&mut cutter, &new_id, 3).end_offset("s.a", Some(&new_id)), Some(3));
+        assert!(!cutter.needs_ends());
+    }
+}
+
+#[test]
 fn a_table_is_out_of_step_while_its_rows_are_sent_again() {
     let mut cutter = cutter(1, None);
     for (table, reason) in [("a", Some(Reason::Resynchronizing)), ("other", None)] {
