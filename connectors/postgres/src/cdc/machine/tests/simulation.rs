@@ -216,12 +216,23 @@ impl Simulation {
         self.world.now.elapsed += Duration::from_secs(10);
         self.world.server.finish_all();
         self.world.server.signal("resume-snapshot", "");
+        self.settle()?;
+
+        // Without transactions, a crash can keep a refill's truncation, and lose its request.
+        if self.is_change_log && !self.is_exactly_once {
+            self.world.repeat_open_refills();
+            self.settle()?;
+        }
+        self.check()
+    }
+
+    fn settle(&mut self) -> Result<(), String> {
         // Parts without rows and catalog scans take time too.
-        for _ in 0..if self.is_mirror || self.is_change_log { 5 } else { 0 } {
+        let rounds = if self.is_mirror || self.is_change_log { 6 } else { 1 };
+        for _ in 0..rounds {
             self.world.try_settle().map_err(|error| error.to_string())?;
         }
-        self.world.try_settle().map_err(|error| error.to_string())?;
-        self.check()
+        Ok(())
     }
 
     /// Checks that no change is missing, and that each event of the table without a key fits the rows before it.

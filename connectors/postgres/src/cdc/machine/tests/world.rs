@@ -239,6 +239,18 @@ impl World {
         (copy, self.server.tables[&oid].rows.iter().map(|(id, row)| (*id, row.v)).collect())
     }
 
+    /// Requests the refills again whose consumers still wait for an end marker, as the worker does.
+    pub(super) fn repeat_open_refills(&mut self) {
+        for oid in self.server.tables.keys().copied().collect::<Vec<_>>() {
+            let topic = format!("p.public.{}", name(oid));
+            let events = self.runtime.events.iter().filter(|event| *event.record.topic == *topic);
+
+            if events.filter_map(|event| Reload::of(&event.record.headers)).next_back() == Some(Reload::Begin) {
+                self.resync(name(oid));
+            }
+        }
+    }
+
     #[track_caller]
     pub(crate) fn assert_copied(&self, oid: u32) {
         let (copy, table) = self.both(oid);
