@@ -29,8 +29,11 @@ fn wait_until_idle(database: &Database, run: &mut SourceRun) {
     }
 
     database.sql("TRUNCATE mysql.general_log; SET GLOBAL log_output = 'TABLE', GLOBAL general_log = 1");
+
+    // MySQL logs the setting that is sent with the statement as an entry of its own.
     let last_three = "SELECT argument LIKE '%SELECT (SELECT 1 FROM%' FROM mysql.general_log
-                      WHERE user_host LIKE '%127.0.0.1%' ORDER BY event_time DESC LIMIT 3";
+                      WHERE user_host LIKE '%127.0.0.1%' AND (argument LIKE '%SELECT%' OR argument NOT LIKE '%stats_expiry%')
+                      ORDER BY event_time DESC LIMIT 3";
     assert!(run.poll_until(|_| database.sql(last_three) == ["1"; 3]).is_empty());
     database.sql("SET GLOBAL general_log = 0");
 }
