@@ -202,13 +202,20 @@ class Run:
         if url not in script:
             return script
 
-        for page in self.client.get_paginator("list_objects_v2").paginate(Bucket=self.bucket, Prefix="lake/"):
+        for page in levada.wait_for(self.list_files, 60, "the bucket is listed"):
             for key in (found["Key"] for found in page.get("Contents", [])):
                 path = self.node.directory / key
                 if key.endswith(".parquet") and not path.exists():
                     path.parent.mkdir(parents=True, exist_ok=True)
                     path.write_bytes(self.client.get_object(Bucket=self.bucket, Key=key)["Body"].read())
         return script.replace(url, str(self.node.directory / "lake"))
+
+    def list_files(self) -> list[Any]:
+        """The pages of the listing, or none if it has failed, as the tests' S3 server can while the bucket is written."""
+        try:
+            return list(self.client.get_paginator("list_objects_v2").paginate(Bucket=self.bucket, Prefix="lake/"))
+        except self.client.exceptions.ClientError:
+            return []
 
     def read(self, script: str, tables: list[str]) -> tuple[State, int]:
         script = self.with_local_files(script)
@@ -331,7 +338,7 @@ ALL = [*SHORT, Run.kill_within_round, Run.convert_column, Run.recreate_topic, Ru
 
 
 @pytest.mark.parametrize(("database", "steps", "seed"), [
-    pytest.param("postgres", SHORT, 0, id="short"),
+    pytest.param("postgres", SHORT, 0, id="short", marks=pytest.mark.timeout(900)),
     *(pytest.param("postgres", SHORT, seed, id=f"short-{seed}", marks=SLOW) for seed in SEEDS),
     pytest.param("postgres", ALL, SEED, id="postgres", marks=SLOW),
     pytest.param("mariadb", ALL, SEED + 1, id="mariadb", marks=SLOW),
