@@ -13,6 +13,7 @@ import pyarrow.parquet
 import pytest
 
 import iceberg_servers
+import levada
 import postgres
 from change_files import current_rows, eventually
 from test_changes import FILES, SINK, create, database, pg, source  # noqa: F401
@@ -187,6 +188,22 @@ def test_one_table_is_verified_with_the_topic_that_another_one_has_left_it(daemo
     assert len(whole) == 2
     for name, table in whole.items():
         assert counts(verify(daemon, EQUAL, "--table", table["source_tables"][0])) == {name: table["source_rows"]}
+
+
+def test_a_new_or_renamed_table_does_not_differ_before_its_read(daemons, pg):  # noqa: F811
+    pg.sql("CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1)")
+    daemon = daemons()
+    worker = start(daemon, pg, lake=LAKE)
+    verify(daemon, EQUAL)
+
+    def verdicts():
+        tables = json.loads(cli(daemon, "verify", "lake", "-o", "json").stdout)["tables"]
+        found = {table["table"].split(".")[-1]: table["verdict"] for table in tables}
+        assert "different" not in found.values(), tables
+        return [found.get("renamed"), found.get("added")]
+
+    pg.sql("ALTER TABLE old RENAME TO renamed; CREATE TABLE added (id int PRIMARY KEY); INSERT INTO added VALUES (1)")
+    levada.wait_for(lambda: verdicts() == ["equal", "equal"], 90, daemon.log_tail)
 
 
 def warehouse(server, name):

@@ -195,7 +195,7 @@ def test_a_rule_for_a_renamed_table_covers_its_former_topic(daemons, database): 
 
     database.sql("ALTER TABLE copy.people RENAME TO " + ("users" if isinstance(database, postgres.Server) else "copy.users"))
     database.sql("ALTER TABLE copy.users ADD phone varchar(20)")
-    lake.run("verify", "lake")
+    lake.wait()
     former = NEW_FILES | {"topics.regex": "shop[.]copy[.]people"}
 
     lake.run("pipelines", "edit", "shop", "--mask-column", "users.phone", "--yes")

@@ -158,6 +158,7 @@ fn compare<'a>(
 /// Discards the results of the tables whose source tables have changed since their probes, or are in doubt.
 fn give_up_changed_tables(run: &mut Comparison<'_>, source: &SharedSource) -> Result<()> {
     let current = source.lock().check.tables()?;
+    let (host, name) = (run.sink.host, source.lock().name.clone());
     let doubts: HashMap<_, _> = current.iter().map(|now| ((&now.name, &now.version), &now.doubt)).collect();
 
     for table in &mut run.tables.all {
@@ -165,7 +166,10 @@ fn give_up_changed_tables(run: &mut Comparison<'_>, source: &SharedSource) -> Re
         let reason =
             own.map(|feed| &feed.table).find_map(|probed| match doubts.get(&(&probed.name, &probed.version)) {
                 None => Some(format!("source table {} was altered or truncated during the run", probed.name)),
-                Some(Some(doubt)) if !table.report.differences.is_empty() => Some(doubt.clone()),
+                // A table that the source cannot capture will keep differing, and its report has the fix.
+                Some(Some(doubt)) if !table.report.differences.is_empty() => {
+                    host.uncaptured_table(&name, &probed.name).is_none().then(|| doubt.clone())
+                }
                 Some(_) => None,
             });
 

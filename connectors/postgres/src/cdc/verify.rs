@@ -1,8 +1,8 @@
 //! The source's side of a verification: barriers, and the captured rows as events. It uses neither the slot nor the task.
 
 use super::{
-    machine::{Capture, Planner, emit_repair, lost_position, take_absence},
-    server::{self, Database},
+    machine::{Capture, Planner, emit_repair, is_read_when_joining, lost_position, take_absence},
+    server::{self, Database, Published},
     shell::wall_time,
 };
 use crate::{
@@ -11,6 +11,7 @@ use crate::{
     datatype,
     error::{Error, Result},
     event::{Moment, SnapshotMark},
+    filter::Filters,
     net::Sql,
     offset::{self, Position},
     paged_read::{PagedRead, READ_ONLY, kind_of, split_line},
@@ -36,7 +37,7 @@ use std::{
     borrow::Cow,
     cell::{OnceCell, RefCell},
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::mpsc,
+    sync::{Arc, mpsc},
     thread,
 };
 use tokio::runtime::Runtime;
@@ -59,6 +60,8 @@ pub(crate) struct Verifier {
     last_sampled: Option<String>,
     /// The offsets of a mirror's copies when the last barrier was reached, by table name.
     copies: RefCell<BTreeMap<String, SourceOffset>>,
+    /// The tokens of the publication's members that the task knew when the last barrier was reached, if it reads new tables.
+    known_members: RefCell<Option<Arc<BTreeSet<u32>>>>,
     /// Set at each barrier if the targets keep dropped partitions.
     partitions: Option<Partitions>,
     options: ScanOptions,
@@ -97,6 +100,7 @@ impl Verifier {
             successors: HashMap::new(),
             last_sampled: None,
             copies: RefCell::default(),
+            known_members: RefCell::default(),
             partitions: None,
             options: ScanOptions::default(),
             held_commits: Vec::new(),
@@ -108,8 +112,9 @@ impl Verifier {
 
     /// What the task has yet to do before `barrier`, if anything.
     fn work_before(&self, barrier: &Json, offsets: &StoredOffsets) -> Option<&'static str> {
-        let position = self.offset(offsets).and_then(|offset| Position::from_offset(offset).ok());
-        let Some((position, lsn)) = position.zip(barrier.as_u64()) else { return Some("store its first position") };
+        let Some((position, lsn)) = self.position(offsets).zip(barrier.as_u64()) else {
+            return Some("store its first position");
+        };
         let is_reading = position.in_snapshot() || position.progress.is_some() || position.incremental.is_some();
         let is_loading = position.loaded.as_ref().is_some_and(offset::Loaded::is_busy);
         let is_unscanned = self.partitions.as_ref().is_some_and(|partitions| {
@@ -123,6 +128,10 @@ impl Verifier {
         } else {
             (is_unscanned || position.mirror.is_some_and(|mirror| mirror.scanned < lsn)).then_some("scan the catalog")
         }
+    }
+
+    fn position(&self, offsets: &StoredOffsets) -> Option<Position> {
+        self.offset(offsets).and_then(|offset| Position::from_offset(offset).ok())
     }
 
     fn offset<'a>(&self, offsets: &'a StoredOffsets) -> Option<&'a SourceOffset> {
@@ -143,6 +152,24 @@ async fn open<'a>(config: &'a SourceConfig, options: &ScanOptions) -> Result<Dat
     }
     database.sql.set("the session can't be prepared", &settings).await?;
     Ok(database)
+}
+
+/// The names of the `captured` tables that the task will read once it has noticed them. `known` has the tokens of the
+/// members that it has noticed.
+async fn unnoticed(
+    sql: &Sql,
+    config: &SourceConfig,
+    filters: &Filters,
+    captured: &[(u32, TableId)],
+    known: &BTreeSet<u32>,
+) -> Result<BTreeSet<String>> {
+    let published = Published::load(sql, &config.streaming.publication_name, filters).await?;
+    let noticed = published.members.iter().filter(|member| known.contains(&member.token));
+    let noticed: BTreeSet<_> = noticed.map(|member| member.oid).collect();
+
+    let is_read = is_read_when_joining(&config.snapshot);
+    let names = captured.iter().filter(|(oid, _)| !noticed.contains(oid)).map(|(_, id)| id.to_string());
+    Ok(names.filter(|name| is_read(name)).collect())
 }
 
 async fn reuse(session: &mut RecentSession<Sql>, config: &SourceConfig, options: &ScanOptions) -> Result<Sql> {
@@ -314,7 +341,8 @@ impl SourceCheck for Verifier {
         self.last_sampled = None;
         let (config, planner) = (&self.config, &mut self.capture.planner);
         planner.copies = Copies::load(self.copies.borrow().clone()).with_types(datatype::TYPE_RULES);
-        let planned = self.runtime.block_on(Box::pin(async {
+        let known_members = self.known_members.borrow().clone();
+        let (planned, unread) = self.runtime.block_on(Box::pin(async {
             let mut database = open(config, &self.options).await?;
             catalog::load_types(&database.sql, &mut planner.types).await?;
             database.publication.inspect(&database.sql, database.version).await?;
@@ -322,12 +350,23 @@ impl SourceCheck for Verifier {
             catalog::observe_names(&database.sql, planner.filters(), None).await?;
             let (mut captured, signals) = (database.captured(planner.filters()).await?, config.snapshot.source_table());
             captured.retain(|(_, id)| signals.as_ref() != Some(id) && self.options.needs_table(id));
-            database.plan_all(&captured.iter().map(|(oid, _)| *oid).collect::<Vec<_>>(), planner).await
+
+            let unread = match &known_members {
+                Some(known) => unnoticed(&database.sql, config, planner.filters(), &captured, known).await?,
+                None => BTreeSet::new(),
+            };
+            let planned = database.plan_all(&captured.iter().map(|(oid, _)| *oid).collect::<Vec<_>>(), planner).await?;
+            Ok::<_, Error>((planned, unread))
         }))?;
+
         let mut described: Vec<_> = planned.iter().map(|(info, table)| describe(&self.capture, info, table)).collect();
-        for table in described.iter_mut().filter(|_| self.has_missed_commit) {
-            table.doubt =
-                Some("a commit may wait for a synchronous standby, so that queries do not see it yet".to_owned());
+        for table in &mut described {
+            if unread.contains(&table.name) {
+                table.doubt = Some(format!("source table {} is new or renamed, and has not been read yet", table.name));
+            } else if self.has_missed_commit {
+                table.doubt =
+                    Some("a commit may wait for a synchronous standby, so that queries do not see it yet".to_owned());
+            }
         }
         self.tables = planned.into_iter().map(|planned| (planned.0.id.to_string(), planned)).collect();
         Ok(described)
@@ -385,6 +424,9 @@ impl SourceCheck for Verifier {
         }
         if has_reached && self.config.preset.is_mirror() {
             self.copies.replace(offset::histories(&self.config.capture.topic_prefix, offsets));
+        }
+        if has_reached && self.config.reloads_new_tables() {
+            self.known_members.replace(self.position(offsets).and_then(|position| Some(position.loaded?.members)));
         }
         has_reached
     }

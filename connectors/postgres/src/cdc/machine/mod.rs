@@ -66,7 +66,7 @@ pub(crate) use start::restore::{Continuation, Replay, Startup};
 pub(crate) use start::{Inspection, PublicationFacts, Start, StartCommand};
 pub(crate) use state::capture::Capture;
 pub(crate) use state::commits::{DatabaseSnapshot, LONG_WAIT, PendingCommits};
-pub(crate) use state::members::Member;
+pub(crate) use state::members::{Member, is_read_when_joining};
 pub(crate) use stream::Stream;
 pub(crate) use stream::feedback::Feedback;
 pub(crate) use stream::scan_pacer::ScanPacer;
