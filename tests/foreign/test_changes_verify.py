@@ -193,7 +193,7 @@ def test_one_table_is_verified_with_the_topic_that_another_one_has_left_it(daemo
 def test_a_new_or_renamed_table_does_not_differ_before_its_read(daemons, pg):  # noqa: F811
     pg.sql("CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1)")
     daemon = daemons()
-    worker = start(daemon, pg, lake=LAKE)
+    start(daemon, pg, lake=LAKE)
     verify(daemon, EQUAL)
 
     def verdicts():
