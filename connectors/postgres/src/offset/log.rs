@@ -95,6 +95,13 @@ pub(crate) struct Resume {
     pub sent: Option<Sent>,
 }
 
+impl Resume {
+    /// How far the WAL has certainly reached. That includes the sent part of the open transaction.
+    pub(crate) fn reached(&self) -> u64 {
+        self.sent.map_or(self.from, |sent| sent.until.max(self.from))
+    }
+}
+
 /// The already sent events of a partially sent transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sent {

@@ -102,9 +102,10 @@ pub(crate) fn evaluate(
         );
         return GapDecision::Gap { text, recreate_slot: true, foreign: false };
     }
-    if stored > server.end {
+    let reached = Lsn(position.resume().reached());
+    if reached > server.end {
         let text = format!(
-            "the server's log ends at {}, before the stored position {stored}: it was restored or lost its last \
+            "the server's log ends at {}, before the stored position {reached}: it was restored or lost its last \
              changes. Set snapshot.mode=when_needed to take a new snapshot",
             server.end
         );
@@ -112,7 +113,7 @@ pub(crate) fn evaluate(
     }
     if server.was_behind {
         let text = format!(
-            "the server's log has ended before the stored position {stored}, and has grown past it since: it was \
+            "the server's log has ended before the stored position {reached}, and has grown past it since: it was \
              restored or lost its last changes. Set snapshot.mode=when_needed to take a new snapshot"
         );
         return GapDecision::Gap { text, recreate_slot: true, foreign: false };
@@ -120,9 +121,9 @@ pub(crate) fn evaluate(
     // A standby's stream continues on a new timeline without notice, so the stored timeline may be outdated. What this
     // very run of the server has sent is in its history.
     let is_own = position.standby_started_micros == Some(server.started_micros);
-    if let Some(switched) = server.switched.filter(|switched| *switched < stored && !is_own) {
+    if let Some(switched) = server.switched.filter(|switched| *switched < reached && !is_own) {
         let text = format!(
-            "the server continued at {switched} on timeline {}, before the stored position {stored}: changes \
+            "the server continued at {switched} on timeline {}, before the stored position {reached}: changes \
              between were sent that it does not have, and others in their place would be missed. Set \
              snapshot.mode=when_needed to take a new snapshot",
             server.timeline
@@ -254,6 +255,19 @@ mod tests {
             "{text}"
         );
         assert!(matches!(snapshot_evaluated(MismatchStrategy::TrustSlot), GapDecision::Skip(Some(Lsn(500)), _)));
+    }
+
+    #[test]
+    fn a_server_that_lacks_the_sent_part_of_an_open_transaction_is_a_gap() {
+        for (change, switched, is_gap) in [(900, None, false), (1100, None, true), (900, Some(600), true)] {
+            let mut position = Position { system: Some("1".to_owned()), ..Position::default() };
+            position.log.pass_commit(500);
+            position.log.pass_change(change, "INSERT");
+
+            let found = decision(&position, Some(&SlotState::at(500)), switched, MismatchStrategy::NoValidation);
+
+            assert_eq!(found != GapDecision::Continue, is_gap, "{change} {switched:?}: {found:?}");
+        }
     }
 
     #[test]
