@@ -42,6 +42,9 @@ pub struct SourceTable {
     /// Why the scans so far may have missed changes that the source has sent, so that their differences prove nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doubt: Option<String>,
+    /// Whether the task has yet to notice the table, as after its creation or a rename, and will read it then.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unread: bool,
 }
 
 /// A stored position at which a source cannot continue.

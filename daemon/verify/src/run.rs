@@ -16,7 +16,7 @@ use crate::{
 };
 use levada_connector_api::{
     ConnectorError, Result, SinkRecord,
-    verify::{Effect, ScanOptions, Symptom},
+    verify::{Effect, ScanOptions, SourceTable, Symptom},
 };
 
 use levada_env::{Rng, SystemRng, time::Duration};
@@ -158,18 +158,23 @@ fn compare<'a>(
 /// Discards the results of the tables whose source tables have changed since their probes, or are in doubt.
 fn give_up_changed_tables(run: &mut Comparison<'_>, source: &SharedSource) -> Result<()> {
     let current = source.lock().check.tables()?;
+    let current: HashMap<_, _> = current.iter().map(|now| ((&now.name, &now.version), now)).collect();
+
+    // A table that the source cannot capture will keep differing, and its report has the fix.
     let (host, name) = (run.sink.host, source.lock().name.clone());
-    let doubts: HashMap<_, _> = current.iter().map(|now| ((&now.name, &now.version), &now.doubt)).collect();
+    let doubt = |now: &SourceTable| {
+        if now.is_unread && host.uncaptured_table(&name, &now.name).is_none() {
+            return Some(format!("source table {} is new or renamed, and has not been read yet", now.name));
+        }
+        now.doubt.clone()
+    };
 
     for table in &mut run.tables.all {
         let own = table.feeds.iter().map(|feed| &run.feeds[*feed]).filter(|feed| Arc::ptr_eq(&feed.source, source));
         let reason =
-            own.map(|feed| &feed.table).find_map(|probed| match doubts.get(&(&probed.name, &probed.version)) {
+            own.map(|feed| &feed.table).find_map(|probed| match current.get(&(&probed.name, &probed.version)) {
                 None => Some(format!("source table {} was altered or truncated during the run", probed.name)),
-                // A table that the source cannot capture will keep differing, and its report has the fix.
-                Some(Some(doubt)) if !table.report.differences.is_empty() => {
-                    host.uncaptured_table(&name, &probed.name).is_none().then(|| doubt.clone())
-                }
+                Some(now) if !table.report.differences.is_empty() => doubt(now),
                 Some(_) => None,
             });
 

@@ -111,8 +111,13 @@ impl Verifier {
     }
 
     /// What the task has yet to do before `barrier`, if anything.
-    fn work_before(&self, barrier: &Json, offsets: &StoredOffsets) -> Option<&'static str> {
-        let Some((position, lsn)) = self.position(offsets).zip(barrier.as_u64()) else {
+    fn work_before(
+        &self,
+        barrier: &Json,
+        position: Option<&Position>,
+        offsets: &StoredOffsets,
+    ) -> Option<&'static str> {
+        let Some((position, lsn)) = position.zip(barrier.as_u64()) else {
             return Some("store its first position");
         };
         let is_reading = position.in_snapshot() || position.progress.is_some() || position.incremental.is_some();
@@ -361,9 +366,8 @@ impl SourceCheck for Verifier {
 
         let mut described: Vec<_> = planned.iter().map(|(info, table)| describe(&self.capture, info, table)).collect();
         for table in &mut described {
-            if unread.contains(&table.name) {
-                table.doubt = Some(format!("source table {} is new or renamed, and has not been read yet", table.name));
-            } else if self.has_missed_commit {
+            table.is_unread = unread.contains(&table.name);
+            if self.has_missed_commit {
                 table.doubt =
                     Some("a commit may wait for a synchronous standby, so that queries do not see it yet".to_owned());
             }
@@ -412,23 +416,26 @@ impl SourceCheck for Verifier {
     }
 
     fn pending_work(&self, barrier: &Json, offsets: &StoredOffsets) -> &'static str {
-        self.work_before(barrier, offsets).unwrap_or("commit its offsets")
+        self.work_before(barrier, self.position(offsets).as_ref(), offsets).unwrap_or("commit its offsets")
     }
 
     fn has_reached(&self, barrier: &Json, offsets: &StoredOffsets) -> bool {
-        let has_reached = self.work_before(barrier, offsets).is_none();
-        if has_reached {
-            let (filters, prefix) = (self.capture.planner.filters(), &self.config.capture.topic_prefix);
-            filters.redaction.load(prefix, offsets);
-            filters.topics.load(prefix, offsets);
+        let position = self.position(offsets);
+        if self.work_before(barrier, position.as_ref(), offsets).is_some() {
+            return false;
         }
-        if has_reached && self.config.preset.is_mirror() {
-            self.copies.replace(offset::histories(&self.config.capture.topic_prefix, offsets));
+
+        let (filters, prefix) = (self.capture.planner.filters(), &self.config.capture.topic_prefix);
+        filters.redaction.load(prefix, offsets);
+        filters.topics.load(prefix, offsets);
+
+        if self.config.preset.is_mirror() {
+            self.copies.replace(offset::histories(prefix, offsets));
         }
-        if has_reached && self.config.reloads_new_tables() {
-            self.known_members.replace(self.position(offsets).and_then(|position| Some(position.loaded?.members)));
+        if self.config.reloads_new_tables() {
+            self.known_members.replace(position.and_then(|position| Some(position.loaded?.members)));
         }
-        has_reached
+        true
     }
 
     fn scan(
