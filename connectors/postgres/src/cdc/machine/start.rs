@@ -349,7 +349,7 @@ impl Start {
             self.stored().filter(|at| is_same_stream && !at.in_snapshot()).map(|at| Lsn(at.resume().from));
 
         // A standby that lags catches up with the same changes.
-        let is_behind = |at: &&Position| server.was_behind || Lsn(at.resume().reached()) > server.end;
+        let is_behind = |at: &&Position| server.was_behind || server.ends_before(at);
         let behind = self.stored().filter(|_| !self.inspection.is_standby).filter(is_behind);
         let mismatch = behind.map(|at| server.mismatch(at));
 

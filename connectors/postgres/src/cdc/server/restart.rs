@@ -22,14 +22,8 @@ pub(super) async fn continuation(
     slot: Option<&SlotState>,
     position: &Position,
 ) -> Result<Continuation> {
-    // The lost WAL may have held only a transaction that was partly sent.
-    let startup = read_startup(&database.sql, slot).await?;
-    if startup.continuation(Lsn(position.resume().reached())) == Continuation::Restored {
-        return Ok(Continuation::Restored);
-    }
-
     let stored = Lsn(position.resume().from);
-    let by_startup = startup.continuation(stored);
+    let by_startup = read_startup(&database.sql, slot).await?.continuation(position.resume());
 
     // Only a preset acts on a doubt. The positions of earlier releases do not name their last change.
     let can_replay = database.config.preset.name.is_some() && position.started_micros.is_some() && stored <= server.end;

@@ -36,6 +36,11 @@ impl ServerFacts {
         Mismatch { log, position: Lsn(position.resume().from).to_string() }
     }
 
+    /// Whether its WAL ends before what was sent up to a position.
+    pub(crate) fn ends_before(&self, position: &Position) -> bool {
+        self.end < Lsn(position.resume().reached())
+    }
+
     /// Whether it has continued the timeline of a position, and was started after that position was read.
     pub(crate) fn has_restarted_since(&self, position: &Position) -> bool {
         position.timeline == Some(self.timeline) && self.has_started_since(position)
@@ -103,7 +108,7 @@ pub(crate) fn evaluate(
         return GapDecision::Gap { text, recreate_slot: true, foreign: false };
     }
     let reached = Lsn(position.resume().reached());
-    if reached > server.end {
+    if server.ends_before(position) {
         let text = format!(
             "the server's log ends at {}, before the stored position {reached}: it was restored or lost its last \
              changes. Set snapshot.mode=when_needed to take a new snapshot",

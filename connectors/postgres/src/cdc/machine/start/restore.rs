@@ -2,7 +2,7 @@
 //!
 //! A restored server keeps its identity, its timeline and its slot, and its WAL soon passes the stored position again.
 
-use crate::lsn::Lsn;
+use crate::{lsn::Lsn, offset::Resume};
 
 /// The size of a checkpoint's record, with a page header in it. A standby may have received the record at a shutdown.
 const CHECKPOINT_BYTES: u64 = 160;
@@ -32,8 +32,17 @@ pub(crate) enum Continuation {
 }
 
 impl Startup {
+    /// The lost WAL may have held only a transaction that was partly sent. No slot confirms a part of one, so only the last
+    /// commit can raise a doubt.
+    pub(crate) fn continuation(&self, resume: Resume) -> Continuation {
+        match self.continuation_at(Lsn(resume.reached())) {
+            Continuation::Restored => Continuation::Restored,
+            Continuation::Ordinary | Continuation::Doubtful => self.continuation_at(Lsn(resume.from)),
+        }
+    }
+
     /// A position that does not name its server's start may only seem older than that. A slot beyond the start shows that, since it has streamed in the present run.
-    pub(crate) fn continuation(&self, stored: Lsn) -> Continuation {
+    fn continuation_at(&self, stored: Lsn) -> Continuation {
         if let Some(end) = self.end_of_recovery {
             return match self.confirmed {
                 _ if end >= stored => Continuation::Ordinary,
@@ -140,7 +149,31 @@ mod tests {
                 confirmed: Some(Lsn(confirmed)),
             };
 
-            assert_eq!(startup.continuation(Lsn(5000)), expected, "{startup:?}");
+            assert_eq!(startup.continuation(Resume { from: 5000, sent: None }), expected, "{startup:?}");
+        }
+    }
+
+    #[test]
+    fn a_partly_sent_transaction_can_prove_a_restore_but_raises_no_doubt() {
+        let mut position = Position::default();
+        position.log.pass_commit(5000);
+        position.log.pass_change(8000, "INSERT");
+
+        for (end_of_recovery, checkpoint, is_shutdown_checkpoint, expected) in [
+            (None, 5000, true, Restored),
+            (Some(5000), 9000, false, Restored),
+            (None, 9000, true, Ordinary),
+            (Some(9000), 9000, false, Ordinary),
+            (None, 9000, false, Ordinary),
+        ] {
+            let startup = Startup {
+                end_of_recovery: end_of_recovery.map(Lsn),
+                checkpoint: Some(Lsn(checkpoint)),
+                is_shutdown_checkpoint,
+                confirmed: Some(Lsn(5000)),
+            };
+
+            assert_eq!(startup.continuation(position.resume()), expected, "{startup:?}");
         }
     }
 }
