@@ -161,6 +161,12 @@ impl Offset {
         self.emitted != Emitted::default()
     }
 
+    /// Whether a stream that has come to `next` has left the file without the partly emitted transaction. A server that
+    /// has lost the end of a file continues in a new one.
+    pub(crate) fn has_lost_transaction(&self, next: &Position) -> bool {
+        self.is_in_transaction() && self.position.server == next.server && self.position.log.file != next.log.file
+    }
+
     /// Whether a snapshot or a load is requested or unfinished.
     pub(crate) fn has_whole_reads(&self) -> bool {
         self.initial.is_some() || self.blocking.is_some() || !self.loads.is_empty()

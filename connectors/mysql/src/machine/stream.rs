@@ -406,6 +406,15 @@ impl Machine {
         let capture = &mut self.capture;
         match step {
             Step::Advance(position) => {
+                // The count of emitted events would otherwise skip those of another transaction.
+                if capture.offset.has_lost_transaction(&position) {
+                    return Err(Error::Gap(format!(
+                        "the binlog lacks the transaction at {}, which was partly sent: the server was restored, or a \
+                         crash cut the file",
+                        capture.offset.position.log
+                    )));
+                }
+
                 // The file's creation time has to be stored too, even if the server stays idle.
                 self.delivered.take_if(|_| position.file_created != capture.offset.position.file_created);
                 (capture.offset.position, self.first_start) = (position, None);

@@ -14,6 +14,7 @@ on_both_servers!(
     the_stream_continues_after_a_crash_of_the_server,
     a_read_that_reaches_another_server_is_retried,
     a_purged_binlog_is_a_gap,
+    a_lost_transaction_that_was_partly_sent_is_a_gap,
     a_reset_binlog_is_a_gap,
 );
 
@@ -130,6 +131,26 @@ fn a_purged_binlog_is_a_gap(server: &Server) {
     assert!(error.contains("changes are missing") && error.contains("when_needed"), "{error}");
     run.restart(&[("snapshot.mode", "when_needed")]);
     assert_eq!(run.sync(server), ["r t 1|1", "r t 2|2", "r t 3|3"]);
+}
+
+fn a_lost_transaction_that_was_partly_sent_is_a_gap(server: &Server) {
+    server.reset(TABLES);
+    let mut run = Run::streaming(server, &[]);
+    run.task.task.stop();
+
+    // The offset is that of a transaction at the end of the file, which the server no longer has after its next start.
+    let mut offset = run.offset();
+    offset["event"] = 3.into();
+    run.offsets.set(serde_json::json!({"server": "p"}).as_object().unwrap(), offset.as_object().unwrap().clone());
+    server.sql("FLUSH BINARY LOGS");
+    server.run("INSERT INTO t VALUES (2, 2)");
+
+    run.restart(&[]);
+    let error = run.error();
+    assert!(error.contains("which was partly sent") && error.contains("when_needed"), "{error}");
+
+    run.restart(&[("snapshot.mode", "when_needed")]);
+    assert_eq!(run.sync(server), ["r t 1|1", "r t 2|2"]);
 }
 
 fn a_reset_binlog_is_a_gap(server: &Server) {
