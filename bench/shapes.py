@@ -26,7 +26,7 @@ from shapes_of_scale import growth, quiet_tables, tasks
 # isort: split
 import releases
 
-LAST_RELEASE = "498cfb7b"
+LAST_RELEASE = "bfcf2e75"
 ROUND_TRIP = 0.020
 # The last release needs several minutes for the new tables.
 NEW_TABLES_SECONDS = 60

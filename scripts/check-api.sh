@@ -7,7 +7,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # The tool builds each crate in a directory of its own. This lets them share their dependencies.
 export CARGO_BUILD_BUILD_DIR=$PWD/target/semver-checks/build CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
 
-RELEASE=498cfb7b
+RELEASE=bfcf2e75
 for package in levada-connector-api levada-client levada-streams; do
   # Without --release-type, a step such as that from 0.2 to 0.3 would count as a major release, which may break anything.
   report=$(cargo semver-checks --baseline-rev $RELEASE --release-type minor --all-features --color never --package $package) && continue

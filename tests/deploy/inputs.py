@@ -10,7 +10,7 @@ import levada
 import releases
 from guest import CACHE, SHARE, cached, recreate
 
-LAST_RELEASE = "498cfb7b"
+LAST_RELEASE = "bfcf2e75"
 # The parts of a checkout that the guides use.
 CHECKOUT = [".dockerignore", "Dockerfile", "LICENSE", "deploy", "docker-compose.yml", "examples", "java-host", "scripts"]
 

@@ -10,7 +10,7 @@ import levada
 
 DIRECTORY = levada.TOOLS / "releases"
 # The release whose programs must keep working, and from which a rolling upgrade is possible.
-LATEST = "498cfb7b"
+LATEST = "bfcf2e75"
 
 
 def binary(commit: str, *, optimized: bool = False, feature: str = "") -> pathlib.Path:

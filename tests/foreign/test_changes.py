@@ -177,7 +177,7 @@ def test_validation_creates_nothing_and_names_the_wrong_key(rest, scratch):
 
 @pytest.mark.parametrize("placement", ["dylib", "process"])
 def test_a_library_that_declares_no_preset_gets_no_defaults(daemons, scratch, placement):
-    release, out = levada.ROOT / "tests/released/498cfb7b", scratch / "out.txt"
+    release, out = levada.ROOT / "tests/released/bfcf2e75", scratch / "out.txt"
     subprocess.run(["cc", "-std=c11", "-shared", "-fPIC", "-I", release, "-o", scratch / "libold.so", release / "connector.c"], check=True, timeout=60)
     worker = connect.Connect(daemons([f"plugin.placement={placement}"], plugin_path=scratch).rest_url)
     # The worker's preset would reject a second partition.
