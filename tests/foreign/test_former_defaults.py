@@ -9,7 +9,6 @@ import admin
 import connect
 import levada
 import postgres
-import releases
 
 KEY = "other.types.mapping"
 
@@ -29,7 +28,7 @@ def test_a_former_default_stays_until_the_user_removes_it(external, tmp_path):
 
     directory = tmp_path / "levada"
     directory.mkdir()
-    levada.extract(levada.ROOT / "tests/released" / releases.LATEST / "data-TERM.tar.xz", directory)
+    levada.extract(levada.ROOT / "tests/released/498cfb7b/data-TERM.tar.xz", directory)
     daemon = levada.Daemon(directory).start()
     worker = connect.Connect(daemon.rest_url)
     try:
