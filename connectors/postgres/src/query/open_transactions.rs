@@ -18,8 +18,8 @@ const ACTION: &str = "the transactions in progress can't be read";
 const WRITERS: &str = "l.mode = 'RowExclusiveLock' AND l.database = d.oid \
      AND (SELECT relkind FROM pg_class WHERE oid = l.relation) IN ('r', 'p', 'f', 'S')";
 
-/// The processes that vacuum a table or build an index concurrently.
-const MAINTAINERS: &str = "SELECT pid FROM pg_locks WHERE mode = 'ShareUpdateExclusiveLock' AND pid IS NOT NULL";
+/// The processes that vacuum a table or build an index. Every role sees their pids, but not their commands.
+const MAINTAINERS: &str = "SELECT pid FROM pg_stat_progress_vacuum UNION SELECT pid FROM pg_stat_progress_create_index";
 
 /// The transactions that were in progress at one time.
 #[derive(Debug)]
@@ -35,10 +35,9 @@ impl OpenTransactions {
     pub(super) async fn list(sql: &Sql, settings: &Settings) -> Result<Self> {
         let mut condition = WRITERS.to_owned();
         if settings.mode.uses_timestamp() && !settings.losses.allows(Loss::LateCommit) {
-            // Autovacuum has no role. Maintenance, dumps and Levada's own reads take long, and write nothing afterwards.
+            // Autovacuum has no role. Dumps and Levada's own reads take long, and write nothing afterwards.
             condition = format!(
                 "{WRITERS} OR l.locktype = 'virtualxid' AND a.datid = d.oid AND a.usesysid IS NOT NULL \
-                 AND a.pid NOT IN ({MAINTAINERS}) \
                  AND a.application_name NOT IN ('pg_dump', '{LEVADA}') AND a.application_name NOT LIKE '{LEVADA}: %'"
             );
         }
@@ -49,26 +48,23 @@ impl OpenTransactions {
              JOIN pg_database d ON d.datname = current_database() \
              WHERE l.pid IS DISTINCT FROM pg_backend_pid() AND NOT pg_is_in_recovery() AND ({condition})"
         );
-        let virtual_ids = match first_column(sql, &query).await {
-            // A PostgreSQL-compatible server may lack these views.
-            Err(error @ Error::Server { .. }) if error.kind() != ErrorKind::Retriable => {
-                tracing::debug!(%error, "only the transactions with an id are waited for");
-                Vec::new()
-            }
-            listed => listed?,
-        };
+        let virtual_ids = first_column_if_supported(sql, &query).await?;
 
         let (_, next_id) = ids(sql).await?;
         Ok(Self { next_id, virtual_ids })
     }
 
-    /// Whether all of them have ended.
+    /// Whether all of them have ended, or have turned out to be maintenance.
     pub(super) async fn have_ended(&mut self, sql: &Sql) -> Result<bool> {
         if !self.virtual_ids.is_empty() {
+            let maintainers = first_column_if_supported(sql, MAINTAINERS).await?;
+
             // A predicate lock outlives its transaction.
             let query = format!(
-                "SELECT DISTINCT virtualtransaction FROM pg_locks WHERE mode <> 'SIReadLock' AND {}",
-                self.has_virtual_id()
+                "WITH l AS (SELECT * FROM pg_locks) SELECT virtualtransaction FROM l WHERE mode <> 'SIReadLock' AND {} \
+                 EXCEPT {}",
+                self.has_virtual_id(),
+                maintenance(&maintainers)
             );
             self.virtual_ids = first_column(sql, &query).await?;
         }
@@ -102,6 +98,32 @@ impl OpenTransactions {
     fn has_virtual_id(&self) -> String {
         let ids: Vec<_> = self.virtual_ids.iter().map(|id| literal(id)).collect();
         format!("virtualtransaction IN ({})", ids.join(", "))
+    }
+}
+
+/// Selects the transactions of `VACUUM` and of concurrent index builds from the locks `l`, which must be newer than the pids of
+/// the `maintainers`. These commands take long, and no statement can follow them in their transaction.
+///
+/// Their lock alone proves nothing, because a transaction also keeps it after `ANALYZE`, `COMMENT` and some kinds of `ALTER TABLE`.
+/// An index build that is not concurrent has a `ShareLock`. Parallel workers are the only processes that share their leader's lock.
+fn maintenance(maintainers: &[String]) -> String {
+    let is_exclusive = "granted AND locktype = 'relation' AND mode = 'ShareUpdateExclusiveLock'";
+    format!(
+        "SELECT virtualtransaction FROM l WHERE {is_exclusive} AND (database, relation) IN \
+         (SELECT database, relation FROM l WHERE {is_exclusive} AND pid = ANY ({}::int[]) \
+         AND pid NOT IN (SELECT pid FROM l WHERE locktype = 'relation' AND mode = 'ShareLock' AND pid IS NOT NULL))",
+        literal(&format!("{{{}}}", maintainers.join(",")))
+    )
+}
+
+/// Returns nothing if the server lacks the query's views, as a PostgreSQL-compatible one may.
+async fn first_column_if_supported(sql: &Sql, query: &str) -> Result<Vec<String>> {
+    match first_column(sql, query).await {
+        Err(error @ Error::Server { .. }) if error.kind() != ErrorKind::Retriable => {
+            tracing::debug!(%error, "the server's sessions can't be inspected");
+            Ok(Vec::new())
+        }
+        listed => listed,
     }
 }
 

@@ -62,9 +62,20 @@ fn a_role_without_privileges_waits_for_a_transaction_that_has_not_written_yet() 
     let mut waiting = start("timestamp", "");
     let mut others = [start("timestamp", "late_commit"), start("incrementing", "")];
 
-    // It has the lock of a manual VACUUM.
-    let _maintenance = server.transaction("LOCK t IN SHARE UPDATE EXCLUSIVE MODE");
-    let mut open = server.transaction("SELECT count(*) FROM t");
+    // These two never end, and hold back no source.
+    server.sql(
+        "CREATE TABLE vacuumed AS SELECT generate_series(1, 200000); CREATE TABLE indexed AS SELECT 1 AS n;
+         CREATE FUNCTION slow(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN 1; END'",
+    );
+    let slow_vacuum = ["SET vacuum_cost_delay = 100", "SET vacuum_cost_limit = 1", "VACUUM vacuumed"];
+    let maintenance = [
+        server.begin_all(slow_vacuum.into_iter().map(str::to_owned)),
+        server.begin("CREATE INDEX CONCURRENTLY ON indexed (slow(n))"),
+    ];
+    server.wait_for("SELECT FROM pg_stat_progress_vacuum, pg_stat_activity WHERE wait_event = 'PgSleep'");
+
+    // It has the same lock as those two, and no transaction id.
+    let mut open = server.transaction("LOCK t IN SHARE UPDATE EXCLUSIVE MODE");
     server.sql("INSERT INTO t DEFAULT VALUES");
     for run in &mut others {
         assert_eq!(ids(&run.take(1).unwrap()), [2], "a reader holds back no other source");
@@ -74,6 +85,11 @@ fn a_role_without_privileges_waits_for_a_transaction_that_has_not_written_yet() 
     open.run("INSERT INTO t DEFAULT VALUES").unwrap();
     open.commit();
     assert_eq!(ids(&waiting.take(2).unwrap()), [3, 2]);
+
+    for mut client in maintenance {
+        client.kill().unwrap();
+        client.wait().unwrap();
+    }
 }
 
 #[levada_server_test::needs_server]
