@@ -131,8 +131,8 @@ impl Provider {
         Remedy::sql(format!("run as {}", self.administrator()), sql)
     }
 
-    /// Adds to `problem` how logical decoding is turned on.
-    pub(crate) fn advise_logical_decoding(self, problem: &mut Diagnostic) {
+    /// Adds to `problem` how logical decoding is turned on. `lead` precedes the instruction.
+    pub(crate) fn advise_logical_decoding(self, problem: &mut Diagnostic, lead: &str) {
         let (setting, value) = match self {
             Self::Rds | Self::Aurora => ("rds.logical_replication", "1"),
             Self::CloudSql => ("cloudsql.logical_decoding", "on"),
@@ -142,7 +142,7 @@ impl Provider {
                 return;
             }
         };
-        self.advise_setting(problem, "", setting, value, Applied::AtRestart);
+        self.advise_setting(problem, lead, setting, value, Applied::AtRestart);
     }
 
     /// Adds to `problem` how a setting of the server gets `value`, which is written as in SQL. `lead` precedes the

@@ -64,7 +64,9 @@ impl SlotState {
         match self.invalid.as_deref() {
             None | Some("wal_removed") => "its log was removed, see max_slot_wal_keep_size",
             Some("idle_timeout") => "it was idle for longer than idle_replication_slot_timeout",
-            Some("wal_level_insufficient") => "wal_level was lowered from logical",
+            Some("wal_level_insufficient") => {
+                "wal_level was lowered from logical, or the primary has lost its last logical slot"
+            }
             Some("rows_removed") => "rows it needs were removed on the primary, see hot_standby_feedback",
             Some(other) => other,
         }

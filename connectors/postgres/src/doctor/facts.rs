@@ -42,6 +42,9 @@ pub(crate) struct SlotFacts {
     pub max_senders: u64,
 }
 
+/// The slots of `REPACK (CONCURRENTLY)` do not count against `max_replication_slots`.
+const IS_REPACK_SLOT: &str = "temporary AND plugin IS NOT DISTINCT FROM 'pgrepack'";
+
 /// What is known of a privilege.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Permission {
@@ -57,7 +60,7 @@ pub(crate) enum Permission {
 pub(crate) struct Facts {
     /// Version: 150004.
     pub version: u32,
-    /// `wal_level`.
+    /// `wal_level`, or from PostgreSQL 19 `effective_wal_level`, which on a standby is that of its primary.
     pub wal_level: String,
     /// Whether it is a standby.
     pub standby: bool,
@@ -130,8 +133,9 @@ impl Facts {
         let version = catalog::server_version(sql).await?;
         let query = format!(
             "SELECT current_user, rolsuper, rolreplication OR rolsuper, \
-             has_database_privilege(current_database(), 'CREATE'), pg_is_in_recovery(), current_setting('wal_level'), \
-             (SELECT count(*) FROM pg_replication_slots), current_setting('max_replication_slots'), \
+             has_database_privilege(current_database(), 'CREATE'), pg_is_in_recovery(), \
+             coalesce(current_setting('effective_wal_level', true), current_setting('wal_level')), \
+             (SELECT count(*) FROM pg_replication_slots WHERE NOT ({IS_REPACK_SLOT})), current_setting('max_replication_slots'), \
              (SELECT count(*) FROM pg_stat_replication), current_setting('max_wal_senders'), \
              current_setting('max_slot_wal_keep_size', true), {} \
              FROM pg_roles WHERE rolname = current_user",

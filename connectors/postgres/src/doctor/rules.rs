@@ -107,13 +107,31 @@ fn server(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
                     server; after a failover the slot is gone, see snapshot.mode=when_needed";
         findings.add("slot.failover", Warning, text.to_owned());
     }
-    if facts.wal_level != "logical" {
-        let text = format!("wal_level is {}, and a change of it needs a restart of the server", facts.wal_level);
-        facts.provider.advise_logical_decoding(&mut findings.add("plugin.name", Error, text).kind(SETUP).diagnostic);
+    if let Some((text, place)) = lacking_wal_level(facts) {
+        let problem = &mut findings.add("plugin.name", Error, text).kind(SETUP).diagnostic;
+        facts.provider.advise_logical_decoding(problem, place);
     }
     if let Some(severity) = severity_of(facts.replication) {
         let finding = findings.add("database.user", severity, format!("role {} may not replicate", facts.role));
         finding.kind(SETUP).diagnostic.remedies.push(facts.provider.granting_replication(&facts.role));
+    }
+}
+
+/// Why the WAL cannot be decoded, and the lead of the remedy, which says where to apply it.
+fn lacking_wal_level(facts: &Facts) -> Option<(String, &'static str)> {
+    let level = facts.wal_level.as_str();
+    let is_dynamic = facts.version >= 190_000;
+
+    match level {
+        "logical" => None,
+        _ if is_dynamic && facts.standby => {
+            let text = "it is a standby whose primary has neither wal_level=logical nor a logical replication slot, and a \
+                        change of wal_level needs a restart of the primary";
+            Some((text.to_owned(), "on the primary, "))
+        }
+        // The server raises the level by itself for its first logical slot.
+        "replica" if is_dynamic => None,
+        _ => Some((format!("wal_level is {level}, and a change of it needs a restart of the server"), "")),
     }
 }
 

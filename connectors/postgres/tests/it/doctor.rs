@@ -181,6 +181,10 @@ fn settings_and_rejected_connections_name_their_keys() {
     server.set(&["wal_level=replica"]);
     server.launch();
     let found = server.validate(&[]);
+    if server.sql("SELECT current_setting('server_version_num')::int >= 190000") == "t" {
+        assert!(found.is_empty(), "{found:?}");
+        return;
+    }
     assert_eq!(keys(&found), ["plugin.name"]);
     assert!(found[0].1.contains("ALTER SYSTEM SET wal_level = 'logical'"), "{found:?}");
 }

@@ -24,7 +24,7 @@ fn reports(run: &SourceRun, text: &str) -> bool {
 #[levada_server_test::needs_server]
 #[test]
 fn each_provider_gets_steps_that_need_no_superuser() {
-    let server = Server::with(&["wal_level=replica", "max_replication_slots=0"]);
+    let server = Server::of_version(18, &["wal_level=replica", "max_replication_slots=0"]);
     server.sql(&format!("CREATE ROLE admin LOGIN; {TABLE}"));
 
     let attribute = "ALTER ROLE \"admin\" REPLICATION";

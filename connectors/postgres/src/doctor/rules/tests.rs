@@ -100,6 +100,25 @@ fn row_security_is_found_before_a_mirror_first_runs() {
 }
 
 #[test]
+fn from_version_19_only_a_standby_needs_the_logical_wal_level() {
+    for (version, standby, level, remedy) in [
+        (180_004, false, "replica", Some("run as superuser")),
+        (190_000, false, "replica", None),
+        (190_000, false, "minimal", Some("run as superuser")),
+        (190_000, true, "replica", Some("on the primary, run as superuser")),
+        (190_000, true, "logical", None),
+    ] {
+        let facts = Facts { version, standby, wal_level: level.to_owned(), ..sound() };
+        let findings = evaluate(&config(&[]), &facts);
+
+        let found = findings.iter().find(|finding| finding.key == "plugin.name");
+        let text = found.map(|finding| finding.diagnostic.to_string());
+        assert_eq!(text.is_some(), remedy.is_some(), "{version} {level}: {text:?}");
+        assert!(text.as_ref().zip(remedy).is_none_or(|(text, remedy)| text.contains(remedy)), "{text:?}");
+    }
+}
+
+#[test]
 fn everything_is_found_at_once() {
     let mut facts = Facts {
         wal_level: "replica".to_owned(),
