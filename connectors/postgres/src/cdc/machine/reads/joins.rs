@@ -112,7 +112,8 @@ impl Joins {
         match until {
             Some(_) => self.due_at = now.elapsed,
             None => {
-                let cause = "it waits for its open write transactions; pg_locks lists them";
+                let cause = "it waits for its open write transactions; pg_locks lists them. A standby waits for all \
+                             write transactions that were open on its primary";
                 self.defer(scheduler, &Failure::Busy(cause.to_owned()), now);
             }
         }
