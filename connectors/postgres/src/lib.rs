@@ -31,6 +31,7 @@ mod query;
 mod quoting;
 mod read_access;
 mod registration;
+mod rewrites;
 mod server_objects;
 mod sink;
 mod slot_watch;

@@ -3,6 +3,7 @@
 use crate::{
     error::{Error, Result},
     net::{Sql, identifier, literal},
+    rewrites::locking,
     table::{line_field, unescaped},
 };
 use futures_util::future::try_join;
@@ -73,6 +74,7 @@ impl PagedRead<'_> {
         let names: Vec<_> = self.key.iter().map(|(name, _)| identifier(name)).collect();
         let (key, descending) = (names.join(", "), names.join(" DESC, "));
         let query = format!("SELECT {key} FROM {from} WHERE {condition} ORDER BY {descending} DESC LIMIT 1");
+        let lock = locking(from);
         let (mut until, mut after) = (String::new(), String::new());
         loop {
             let copy = self.page(&format!("{until}{after}"));
@@ -89,7 +91,7 @@ impl PagedRead<'_> {
                 Ok(())
             };
 
-            try_join(sql.copy_out(action, &copy, take), prepare).await?;
+            try_join(Box::pin(sql.copy_after_lock(action, &lock, &copy, take)), prepare).await?;
             if rows < *page_rows || self.key.is_empty() {
                 return Ok(());
             }

@@ -86,7 +86,8 @@ async fn read(config: &SourceConfig, raw: &Config, collector: &mut Collector) ->
                 machine.copied(capture, *read, wall_time())
             }
             SnapshotCommand::Checkpoint(next) => collect(capture, collector).map(|()| *next)?,
-            SnapshotCommand::End => return Ok(()),
+            // A preview defers no table.
+            SnapshotCommand::Reopen(_) | SnapshotCommand::End => return Ok(()),
         };
     }
 }

@@ -16,6 +16,7 @@ use crate::{
     offset::{self, Position},
     paged_read::{PagedRead, READ_ONLY, kind_of, split_line},
     quoting::identifier,
+    rewrites::locking,
     table::{DecodedRow, Table, with_text_for},
 };
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -207,19 +208,19 @@ enum Sample {
 }
 
 /// Runs the statements of samples together. It ends at the first error, so that the waits for locks do not add up.
-async fn read_samples(sql: &Sql, statements: &[String]) -> Result<Vec<Sample>> {
-    let read = async |statement: &String| {
+async fn read_samples(sql: &Sql, reads: &[PagedRead<'_>]) -> Result<Vec<Sample>> {
+    let read = async |read: &PagedRead<'_>| {
         let mut sample = Sample::Empty;
         let take = async |line: Bytes| {
             sample = if line.len() > SAMPLE_BYTES { Sample::TooLarge } else { Sample::Line(line) };
             Ok(())
         };
-        sql.copy_out("the table can't be read", statement, take).await?;
+        sql.copy_after_lock("the table can't be read", &locking(&read.from), &read.sample(), take).await?;
         Ok::<_, Error>(sample)
     };
 
-    let in_flight = if sql.can_pipeline() { statements.len().max(1) } else { 1 };
-    stream::iter(statements).map(read).buffered(in_flight).try_collect().await
+    let in_flight = if sql.can_pipeline() { reads.len().max(1) } else { 1 };
+    stream::iter(reads).map(read).buffered(in_flight).try_collect().await
 }
 
 /// Reads on a second thread. `each` runs outside the runtime, because a sink or a converter may block on a runtime of its own.
@@ -488,15 +489,14 @@ impl SourceCheck for Verifier {
 
         let tables = names.iter().map(|name| find(&self.tables, name)).collect::<Result<Vec<_>>>()?;
         let planner = &self.capture.planner;
-        let statements: Vec<_> =
-            tables.iter().map(|(info, table)| paged_read(planner, info, table, 1).sample()).collect();
+        let reads: Vec<_> = tables.iter().map(|(info, table)| paged_read(planner, info, table, 1)).collect();
 
         // The target may take seconds between two calls. If the session was closed meanwhile, scans replace these samples.
         let sql = match self.session.take() {
             Some(sql) => sql,
             None => self.runtime.block_on(Box::pin(open(&self.config, &self.options)))?.sql,
         };
-        let samples = self.runtime.block_on(Box::pin(read_samples(&sql, &statements)))?;
+        let samples = self.runtime.block_on(Box::pin(read_samples(&sql, &reads)))?;
         self.session.keep(sql);
 
         let moment = moment(&mut self.capture);
@@ -521,6 +521,7 @@ impl SourceCheck for Verifier {
     fn reread(&mut self, name: &str, keys: &[Vec<String>]) -> api::Result<Vec<Vec<SourceRecord>>> {
         let (moment, (info, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
         let statement = server::repair_statement(info, table, self.capture.planner.key_of(info), keys)?;
+        let lock = locking(&server::row_source(info, table));
         let (config, output, mut events) = (&self.config, &mut self.capture.output, Vec::new());
         let take = async |mut line: Bytes| {
             let is_absent = take_absence(&mut line);
@@ -531,7 +532,8 @@ impl SourceCheck for Verifier {
             Ok(())
         };
         let read = async {
-            open(config, &self.options).await?.sql.copy_out("rows can't be read again", &statement, take).await
+            let database = open(config, &self.options).await?;
+            database.sql.copy_after_lock("rows can't be read again", &lock, &statement, take).await
         };
         self.runtime.block_on(Box::pin(read))?;
         Ok(events)

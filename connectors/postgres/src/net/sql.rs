@@ -301,16 +301,55 @@ impl Sql {
         each: impl AsyncFnMut(Bytes) -> Result<()>,
     ) -> Result<()> {
         let is_begun = self.begin_implicit(action).await?;
-        let copied = self.copy_rows(action, sql, each).await;
+        let copied = async { self.copy_rows(action, &self.copy_statement(action, sql).await?, each).await }.await;
         self.end_implicit(action, is_begun, copied).await
     }
 
-    async fn copy_rows(&self, action: &str, sql: &str, mut each: impl AsyncFnMut(Bytes) -> Result<()>) -> Result<()> {
+    /// Like [`Self::copy_out`], in a transaction of its own that first runs the statement `lock`. `COPY` alone takes its snapshot
+    /// before its locks, so it would return no rows of a table that is rewritten while it waits.
+    pub(crate) async fn copy_after_lock(
+        &self,
+        action: &str,
+        lock: &str,
+        sql: &str,
+        each: impl AsyncFnMut(Bytes) -> Result<()>,
+    ) -> Result<()> {
+        let begin = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {lock}");
+        if !self.can_pipeline() {
+            let copied = Box::pin(async {
+                self.execute(action, &begin).await?;
+                self.copy_out(action, sql, each).await
+            });
+            return self.end_implicit(action, true, copied.await).await;
+        }
+
+        // The three are sent together, so the server releases the lock however long `each` takes with the last rows.
+        let statement = self.copy_statement(action, sql).await?;
+        tokio::try_join!(
+            biased;
+            self.execute(action, &begin),
+            Box::pin(self.copy_rows(action, &statement, each)),
+            self.send(action, "COMMIT"),
+        )?;
+        Ok(())
+    }
+
+    /// The result of [`Self::prepare_copy`] if it has this text, or else a new statement.
+    async fn copy_statement(&self, action: &str, sql: &str) -> Result<Statement> {
         let prepared = self.prepared_copy.lock().await.take().filter(|(text, _)| text == sql);
-        let stream = match prepared {
-            Some((_, statement)) => self.with_idle_timeout(action, self.client.copy_out(&statement)).await?,
-            None => self.with_idle_timeout(action, self.client.copy_out(sql)).await?,
-        };
+        if let Some((_, statement)) = prepared {
+            return Ok(statement);
+        }
+        self.with_idle_timeout(action, self.client.prepare(sql)).await?.map_err(|error| Error::sql(action, &error))
+    }
+
+    async fn copy_rows(
+        &self,
+        action: &str,
+        statement: &Statement,
+        mut each: impl AsyncFnMut(Bytes) -> Result<()>,
+    ) -> Result<()> {
+        let stream = self.with_idle_timeout(action, self.client.copy_out(statement)).await?;
         let stream = stream.map_err(|error| Error::sql(action, &error))?;
         let mut stream = pin!(stream);
         loop {

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     net::Sql,
+    rewrites::locking,
 };
 use levada_connector_api::Value;
 use levada_connector_jdbc::query::{COMPARED_CHARACTERS, Cells, Identity, Position, Probe, row_digest};
@@ -95,8 +96,9 @@ impl Probe for TargetProbe<'_> {
         let (plan, condition) =
             (Plan::new(self.settings, target, self.columns, self.keys), self.time_is("=", position));
         let query = format!("COPY (SELECT {} FROM {} AS _q WHERE {condition}) TO STDOUT", plan.list(), target.from);
+        let lock = locking(&format!("{} AS _q WHERE {condition}", target.from));
         self.sql
-            .copy_out(&target.action(), &query, async |line| {
+            .copy_after_lock(&target.action(), &lock, &query, async |line| {
                 if let Ok((Value::Struct(row), found)) = plan.decode(target, &line) {
                     is_found |= position.is_of_row(found, row_digest(&line, row.values.len()));
                 }

@@ -20,6 +20,7 @@ use crate::{
     net::{Dialer, Sql},
     problems::Problems,
     read_access::{self, Denial},
+    rewrites,
     stall_probe::{self, ProbeTarget},
 };
 use levada_connector_api::{Bytes, Diagnostic, ErrorKind, SourceTaskContext};
@@ -352,8 +353,14 @@ impl Reader {
         let time = Time::new(&keys, &settings.zone, settings.utc);
         let conditions = statement::conditions(settings.mode, &time, *position, upper);
         let list = plan.list();
-        let query =
-            format!("COPY (SELECT {list} FROM {} AS _q{conditions} {}) TO STDOUT", target.from, settings.suffix);
+        let rows = format!("(SELECT {list} FROM {} AS _q{conditions} {})", target.from, settings.suffix);
+        if is_outdated(&sql, target, &rows).await? {
+            sql.execute("a transaction can't be ended", "ROLLBACK").await?;
+            *has_more = true;
+            return Ok(Some(sql));
+        }
+
+        let query = format!("COPY {rows} TO STDOUT");
         let decode = |line: &Bytes| plan.decode(target, line).map(Some);
         let mut delivery = Delivery::new(settings, (index, target), position, &self.out, decode);
         let action = target.action();
@@ -379,6 +386,27 @@ impl Reader {
     /// Blocks until the channel has capacity or the task ends. The thread has no other work.
     fn send(&self, batch: Batch) -> Result<()> {
         self.out.send(batch).map_err(|_| Error::Stopped)
+    }
+}
+
+/// Locks everything that the subquery `rows` reads, because `COPY` takes its snapshot before it locks any partition. Returns
+/// whether the transaction has a snapshot already, which misses the rows of a rewritten table.
+async fn is_outdated(sql: &Sql, target: &Target, rows: &str) -> Result<bool> {
+    let action = target.action();
+    let lock = format!("{}; SHOW transaction_isolation", rewrites::locking(&format!("{rows} AS _l")));
+    let isolation = sql.row(&action, &lock).await?;
+    if isolation.is_some_and(|row| row.get(0) == Some("read committed")) {
+        return Ok(false);
+    }
+
+    sql.execute(&action, "SAVEPOINT levada").await?;
+    match rewrites::has_locked_outdated(sql, &action).await {
+        // A PostgreSQL-compatible server may have no files to compare.
+        Err(error @ Error::Server { .. }) if error.kind() != ErrorKind::Retriable => {
+            tracing::debug!(%error, "the table's file can't be inspected");
+            sql.execute(&action, "ROLLBACK TO levada").await.map(|()| false)
+        }
+        outdated => outdated,
     }
 }
 

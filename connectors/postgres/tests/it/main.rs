@@ -10,6 +10,7 @@ mod ddl;
 mod doctor;
 mod failover;
 mod faults;
+mod first_reads;
 mod footprint;
 mod gaps;
 mod health;

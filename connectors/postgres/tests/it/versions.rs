@@ -4,9 +4,10 @@ use crate::server::programs::CHOICE;
 use std::process::Command;
 
 /// The tests that `make test-full` also runs on the newest version.
-const CHOSEN: [&str; 8] = [
+const CHOSEN: [&str; 9] = [
     "capture::",
     "changes::values_are",
+    "first_reads::a_snapshot",
     "locked::a_row_of",
     "snapshot::a_snapshot_comes_first",
     "signals::signals_filter",

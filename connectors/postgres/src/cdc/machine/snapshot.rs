@@ -2,6 +2,9 @@
 //!
 //! The shell opens the snapshot's transaction and starts with [`Snapshot::begin`]. Each command names the method that
 //! takes its result, and that method returns the next command.
+//!
+//! A table that is rewritten before its turn looks empty to the transaction. Such tables are left for the end, where the same
+//! steps read them in a new transaction.
 
 pub(super) mod full_read;
 
@@ -70,6 +73,8 @@ pub(crate) enum SnapshotCommand {
     Check(Box<TablePlan>),
     /// Read the tables as the [`FullRead`] says: [`Snapshot::copied`].
     Copy(Box<FullRead>),
+    /// Begin a new transaction, which locks these tables before it takes its snapshot: [`Snapshot::reopened`].
+    Reopen(Vec<TableId>),
     /// Hand the batch with an offset to the task, and continue with the command.
     Checkpoint(Box<Self>),
     /// The snapshot is over.
@@ -98,6 +103,10 @@ pub(crate) struct Snapshot {
     with_open_policy: HashSet<u32>,
     unplanned: VecDeque<TableInfo>,
     plans: VecDeque<TablePlan>,
+    /// The read, while its outdated tables are planned again.
+    unfinished: Option<Box<FullRead>>,
+    /// Those tables, until the new transaction has begun.
+    outdated: Vec<TablePlan>,
 }
 
 impl Snapshot {
@@ -142,6 +151,8 @@ impl Snapshot {
             with_open_policy: HashSet::new(),
             unplanned,
             plans,
+            unfinished: None,
+            outdated: Vec::new(),
         }
     }
 
@@ -208,6 +219,11 @@ impl Snapshot {
 
         capture.config.snapshot.put_in_order(&mut tables, |info| info.rows);
         self.unplanned = tables.into();
+
+        // The new transaction sees everything that the first one saw, so the coverage stays valid.
+        if self.unfinished.is_some() {
+            return self.lock();
+        }
         // A resumed snapshot sees everything that its first attempt saw, so the coverage of that attempt stays valid.
         if let Some(First { opening, is_resumed: false }) = self.first {
             capture.ledger.covered = None;
@@ -278,6 +294,11 @@ impl Snapshot {
             return SnapshotCommand::Plan(Box::new(info));
         }
         let plans = std::mem::take(&mut self.plans);
+        if let Some(mut read) = self.unfinished.take() {
+            read.continue_with(plans);
+            return SnapshotCommand::Copy(read);
+        }
+
         let sessions = capture.sessions();
         SnapshotCommand::Copy(Box::new(FullRead::new(
             plans,
@@ -322,15 +343,45 @@ impl Snapshot {
         self.plan_next(capture, now)
     }
 
-    /// Called when all tables are read. Ends only an initial snapshot: the stream ends a blocking snapshot, whether it
+    /// Called when the transaction has ended. Ends only an initial snapshot: the stream ends a blocking snapshot, whether it
     /// succeeds or fails.
-    pub(crate) fn copied(&self, capture: &mut Capture, read: FullRead, time: WallTime) -> SnapshotCommand {
+    pub(crate) fn copied(&mut self, capture: &mut Capture, mut read: FullRead, time: WallTime) -> SnapshotCommand {
+        self.outdated = read.take_outdated();
+        if !self.outdated.is_empty() {
+            self.unfinished = Some(Box::new(read));
+            return SnapshotCommand::Reopen(self.outdated.iter().map(|plan| plan.info.id.clone()).collect());
+        }
+
         read.end(capture);
         if self.first.is_none() {
             return SnapshotCommand::End;
         }
         capture.ledger.end_snapshot(time);
         SnapshotCommand::Checkpoint(Box::new(SnapshotCommand::End))
+    }
+
+    /// Receives the position up to which the new transaction sees everything, and the tables that are `captured` now. An
+    /// outdated table is found by its name, because another table may have replaced it.
+    pub(crate) fn reopened(
+        &mut self,
+        capture: &mut Capture,
+        captured: &[(u32, TableId)],
+        sees_upto: Lsn,
+    ) -> SnapshotCommand {
+        if let Some(first) = &mut self.first {
+            first.opening.sees_upto = sees_upto;
+
+            // As after an interruption, the stream repeats the inserts between the two transactions.
+            capture.ledger.was_interrupted |= capture.config.streams();
+        }
+
+        let mut oids = Vec::new();
+        for plan in self.outdated.drain(..) {
+            let Some((oid, _)) = captured.iter().find(|(_, id)| *id == plan.info.id) else { continue };
+            self.filters.extend(plan.filter.map(|filter| (*oid, filter)));
+            oids.push(*oid);
+        }
+        SnapshotCommand::Describe(oids)
     }
 }
 

@@ -18,6 +18,7 @@ use crate::{
     error::Result,
     net::{Sql, identifier},
     read_access::{REJECT_POLICIES, require_all_rows},
+    rewrites,
 };
 use levada_table_sync::source::ReadPoint;
 
@@ -25,7 +26,7 @@ use levada_table_sync::source::ReadPoint;
 const LOCK_TIMEOUT_MS: u32 = 100;
 const UNDEFINED_TABLE: &str = "42P01";
 const WRITERS_END: &str = "its open write transactions end; pg_locks lists them";
-const MIGRATION_IS_STREAMED: &str = "the migration that has renamed or dropped it is streamed";
+const MIGRATION_IS_STREAMED: &str = "the migration that has renamed, rewritten or dropped it is streamed";
 
 /// A mirrored table as the transaction sees it.
 type Mirrored = (OpenedTable, TableIdentity, Vec<Heap>);
@@ -49,9 +50,20 @@ pub(crate) async fn find_table(
                 && !database.writers.have_ended(&database.sql, oid).await?;
             if waits { Err(Opening::Waits(WRITERS_END.to_owned())) } else { Ok(oid) }
         }
-        PartRequest::Named { ref requested, .. } => {
+        PartRequest::Named { ref requested, is_first } => {
             let captured = database.captured(planner.filters()).await?;
-            captured.iter().find(|(_, id)| id.to_string() == requested.table).map(|(oid, _)| *oid).ok_or(Opening::Gone)
+            let Some(&(oid, _)) = captured.iter().find(|(_, id)| id.to_string() == requested.table) else {
+                return Ok(Err(Opening::Gone));
+            };
+
+            // An incremental snapshot is the usual first read of a table that was just published.
+            if is_first {
+                if !database.writers.have_ended(&database.sql, oid).await? {
+                    return Ok(Err(Opening::Waits(WRITERS_END.to_owned())));
+                }
+                database.writers.forget(oid);
+            }
+            Ok(oid)
         }
     })
 }
@@ -307,11 +319,16 @@ async fn find_and_lock(database: &Database<'_>, sql: &Sql, oid: u32) -> Result<O
     Ok(lock(sql, &target, database.config.preset.is_mirror()).await?.then_some(target))
 }
 
-/// Takes the snapshot, and has the server flush the WAL that it sees.
+/// Takes the snapshot, and has the server flush the WAL that it sees. `None` if it does not show the table's rows.
 async fn describe(database: &Database<'_>, sql: &Sql, target: &Target) -> Result<Option<OpenedTable>> {
     let Some((opened, log)) = take_snapshot(sql, database.version, &database.publication, target).await? else {
         return Ok(None);
     };
+
+    // Only a query could lock this table, and a query takes its snapshot first.
+    if !target.may_lock && rewrites::is_outdated(sql, target.oid, &target.id, true).await? {
+        return Ok(None);
+    }
 
     log.flush(&database.sql).await?;
     Ok(Some(opened))

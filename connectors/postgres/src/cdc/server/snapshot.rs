@@ -12,6 +12,7 @@ use crate::{
     lsn::Lsn,
     net::{Replication, Sql, identifier, literal},
     read_access::{ACCEPT_POLICIES, REJECT_POLICIES, denial, probe},
+    rewrites,
 };
 use levada_connector_api::Bytes;
 use std::str::FromStr;
@@ -80,6 +81,25 @@ impl SnapshotSession {
         Ok((session, SnapshotOpening { tx_id: None, start, sees_upto: start, overlaps_stream: false }))
     }
 
+    /// Begins another transaction, after the first has ended. It locks the tables before it takes its snapshot, so that no
+    /// further rewrite hides their rows. Returns the position up to which it sees everything.
+    pub(crate) async fn reopen(&self, config: &SourceConfig, tables: &[TableId]) -> Result<Lsn> {
+        // A role that may read only some columns cannot lock a table.
+        let mut lockable = Vec::new();
+        for table in tables {
+            let query = format!("SELECT 1 WHERE has_table_privilege({}, 'SELECT')", literal(&table.quoted()));
+            if self.sql.row(&format!("table {table} can't be read"), &query).await?.is_some() {
+                lockable.push(table.clone());
+            }
+        }
+
+        let sees_upto = self.log_position().await?;
+        self.begin(None).await?;
+        self.limit_lock_waits(config).await?;
+        self.lock_each(&lockable).await?;
+        Ok(sees_upto)
+    }
+
     async fn open(database: &Database<'_>) -> Result<Self> {
         Ok(Self { sql: database.connect().await? })
     }
@@ -133,16 +153,37 @@ impl SnapshotSession {
 
     /// Locks the tables against changes of their definition, if `snapshot.locking.mode` says so.
     pub(crate) async fn lock(&self, config: &SourceConfig, tables: &[TableId]) -> Result<()> {
-        if config.initial.locking != LockingMode::Shared || tables.is_empty() {
-            return Ok(());
-        }
+        if config.initial.locking == LockingMode::Shared { self.lock_each(tables).await } else { Ok(()) }
+    }
 
+    async fn lock_each(&self, tables: &[TableId]) -> Result<()> {
         // The server's error for a timeout does not name the table.
         for table in tables {
             let query = format!("LOCK TABLE {} IN ACCESS SHARE MODE", table.quoted());
             self.sql.execute(&format!("table {table} can't be locked"), &query).await?;
         }
         Ok(())
+    }
+
+    /// Locks what a plan reads, and returns whether the transaction's snapshot no longer sees its rows.
+    pub(crate) async fn is_outdated(&self, plan: &TablePlan) -> Result<bool> {
+        let TablePlan { info, query, filter, .. } = plan;
+        let with_children = plan.with_children || info.kind == b'p';
+        if rewrites::is_outdated(&self.sql, info.oid, &info.id, with_children).await? {
+            return Ok(true);
+        }
+
+        // A user's query or condition may read further tables.
+        if query.is_none() && filter.is_none() {
+            return Ok(false);
+        }
+        let action = format!("table {} can't be read", info.id);
+        let from = match query {
+            Some(query) => format!("({}) levada_override", bare(query)),
+            None => format!("{} WHERE ({})", own_rows(info), plan.condition().unwrap_or("true")),
+        };
+        self.sql.execute(&action, &rewrites::locking(&from)).await?;
+        rewrites::has_locked_outdated(&self.sql, &action).await
     }
 
     /// Exports the transaction's snapshot, and returns its name.

@@ -119,6 +119,13 @@ impl Copying<'_> {
     async fn copy(&self, session: &SnapshotSession, job: &Job, has_rows: &mut bool) -> Result<()> {
         let (shared, name) = (self.around.shared, job.plan.info.id.to_string());
         shared.check_stop()?;
+
+        // The first session has checked a divided table, and holds its lock.
+        if job.range.heap.is_none() && session.is_outdated(&job.plan).await? {
+            self.step(|reader, _| reader.defer_job(job));
+            return Ok(());
+        }
+
         let begin_table = || shared.progress.begin_table(&name, job.plan.estimate);
         let rows = Arc::clone(self.counters.borrow_mut().entry(job.table).or_insert_with(begin_table));
         self.step(|_, capture| capture.output.emitter.set_time(wall_time().0));

@@ -5,6 +5,7 @@ use super::{
     jobs,
 };
 use crate::{
+    catalog,
     cdc::{
         machine::{Capture, Due, Snapshot, SnapshotCommand},
         server::{self, Database, SnapshotSession},
@@ -50,6 +51,11 @@ pub(super) async fn read(
                 while !read.is_complete() {
                     while let Some(plan) = read.undivided(capture) {
                         around.shared.check_stop()?;
+                        if session.is_outdated(plan).await? {
+                            read.defer_undivided();
+                            continue;
+                        }
+
                         let heaps = server::heaps(sql, &plan.info.id, plan.info.kind == b'p').await?;
                         read.divided(capture, heaps);
                     }
@@ -58,6 +64,14 @@ pub(super) async fn read(
                 }
                 session.commit().await;
                 machine.copied(capture, *read, wall_time())
+            }
+            SnapshotCommand::Reopen(tables) => {
+                let sees_upto = session.reopen(database.config, &tables).await?;
+
+                // An excluded table may have taken one of the names (invariant 16).
+                catalog::observe_names(&database.sql, capture.planner.filters(), None).await?;
+                let captured = database.captured(capture.planner.filters()).await?;
+                machine.reopened(capture, &captured, sees_upto)
             }
             SnapshotCommand::Checkpoint(next) => around.deliver(capture, Due::Checkpoint).await.map(|()| *next)?,
             SnapshotCommand::End => {

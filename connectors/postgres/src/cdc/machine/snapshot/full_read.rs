@@ -66,6 +66,8 @@ pub(crate) struct FullRead {
     pub sessions: usize,
     /// The tables that have no ranges yet.
     waiting: VecDeque<TablePlan>,
+    /// The tables that have to be read in a newer snapshot.
+    outdated: Vec<TablePlan>,
     tables: Vec<TableRead>,
     /// The first table that may have jobs left.
     current: usize,
@@ -96,6 +98,7 @@ impl FullRead {
         Self {
             sessions,
             waiting,
+            outdated: Vec::new(),
             tables: Vec::new(),
             current: 0,
             moment,
@@ -145,6 +148,26 @@ impl FullRead {
             owes_offset: false,
             held: None,
         });
+    }
+
+    /// Leaves the [`undivided`](Self::undivided) table to a newer snapshot.
+    pub(crate) fn defer_undivided(&mut self) {
+        self.outdated.extend(self.waiting.pop_front());
+    }
+
+    /// Leaves a table to a newer snapshot, in place of running its only job.
+    pub(crate) fn defer_job(&mut self, job: &Job) {
+        self.outdated.push(TablePlan::clone(&job.plan));
+    }
+
+    /// Removes the tables that were left to a newer snapshot.
+    pub(super) fn take_outdated(&mut self) -> Vec<TablePlan> {
+        std::mem::take(&mut self.outdated)
+    }
+
+    /// Continues with the plans that these tables have in the newer snapshot.
+    pub(super) fn continue_with(&mut self, plans: VecDeque<TablePlan>) {
+        self.waiting = plans;
     }
 
     /// Finishes the read. The held row is the last of the snapshot.

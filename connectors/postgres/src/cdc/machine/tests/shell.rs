@@ -292,6 +292,7 @@ impl Shell<'_> {
                     self.deliver(capture, Some(Due::Checkpoint));
                     *next
                 }
+                SnapshotCommand::Reopen(_) => unreachable!("this shell defers no table"),
                 SnapshotCommand::End => return Ok(None),
             };
             if self.setup.has_small_steps || matches!(reading.command, SnapshotCommand::Copy(..)) {

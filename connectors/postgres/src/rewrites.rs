@@ -1,0 +1,49 @@
+//! Finds the tables whose rows a transaction's snapshot can no longer see.
+//!
+//! `REPACK (CONCURRENTLY)`, `TRUNCATE` and an `ALTER TABLE` that rewrites a table write its rows to a new file, under their own
+//! transaction id. The table then looks empty to every older snapshot. A read is safe if it locks its table before it takes its
+//! snapshot. Any other read locks the table, and then compares the snapshot's catalog with the present one.
+
+use crate::{
+    catalog::TableId,
+    error::Result,
+    net::{Sql, literal},
+};
+
+/// Whether the table `c` has lost the file that it has in the snapshot. The function reads the present catalog.
+const HAS_OTHER_FILE: &str = "c.relkind = 'r' AND c.relfilenode IS DISTINCT FROM pg_relation_filenode(c.oid)";
+
+/// A statement that locks everything that a query of `from` reads, including partitions, and returns no row. Unlike
+/// `LOCK TABLE`, it needs no privilege on the whole table.
+pub(crate) fn locking(from: &str) -> String {
+    format!("SELECT FROM {from} LIMIT 0")
+}
+
+/// Locks a table, and returns whether it was rewritten or replaced after the transaction's snapshot. If the read includes
+/// its partitions or children, it is also outdated if one of them was rewritten, dropped or detached.
+pub(crate) async fn is_outdated(sql: &Sql, oid: u32, id: &TableId, with_children: bool) -> Result<bool> {
+    let name = id.quoted();
+    let lock = locking(&if with_children { name.clone() } else { format!("ONLY {name}") });
+
+    // No query reads a partition whose detachment is pending. That column exists from PostgreSQL 14.
+    let query = format!(
+        "{lock}; WITH RECURSIVE tree(oid) AS (SELECT {oid}::oid UNION SELECT inhrelid FROM tree \
+         JOIN pg_inherits i ON inhparent = tree.oid WHERE {with_children} AND NOT to_jsonb(i) @> '{{\"inhdetachpending\": true}}') \
+         SELECT 1 WHERE {}::regclass::oid <> {oid}::oid OR EXISTS (SELECT FROM pg_class c \
+         WHERE c.oid = ANY (ARRAY(SELECT oid FROM tree)) AND ({HAS_OTHER_FILE} \
+         OR c.relispartition AND pg_partition_root(c.oid) IS DISTINCT FROM pg_partition_root({oid}::oid)))",
+        literal(&name)
+    );
+    Ok(sql.row(&format!("table {id} can't be read"), &query).await?.is_some())
+}
+
+/// Whether any table that the transaction has locked was rewritten after its snapshot. It covers a user's query, whose
+/// tables are not known.
+pub(crate) async fn has_locked_outdated(sql: &Sql, action: &str) -> Result<bool> {
+    // The server's own tables have lower OIDs.
+    let query = format!(
+        "SELECT 1 FROM pg_locks l JOIN pg_class c ON c.oid = l.relation \
+         WHERE l.pid = pg_backend_pid() AND l.mode <> 'SIReadLock' AND c.oid >= 16384 AND {HAS_OTHER_FILE} LIMIT 1"
+    );
+    Ok(sql.row(action, &query).await?.is_some())
+}
