@@ -59,9 +59,10 @@ fn a_snapshot_reads_rewritten_tables_in_a_newer_transaction() {
     );
     gate.run("SELECT pg_advisory_unlock(1)").unwrap();
 
-    while ids(&records, "untouched", "c").is_empty() {
-        records.extend(run.take(1).unwrap());
-    }
+    until("the stream follows the snapshot", || {
+        records.extend(run.poll().unwrap());
+        !ids(&records, "untouched", "c").is_empty()
+    });
     assert_eq!(ids(&records, "divided", "r"), (1..=200).collect::<Vec<_>>());
     for table in ["a_gate", "parted", "small", "swapped", "untouched"] {
         assert_eq!(ids(&records, table, "r"), [1], "{table}");
@@ -110,7 +111,6 @@ fn a_poll_that_waits_for_a_rewrite_sees_the_rows() {
     server.sql("CREATE TABLE t (id int) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF t DEFAULT");
 
     for isolation in ["READ_COMMITTED", "REPEATABLE_READ"] {
-        let rewrite = server.transaction("TRUNCATE part; INSERT INTO t VALUES (1)");
         let keys = [
             ("mode", "bulk"),
             ("table.whitelist", "t"),
@@ -119,6 +119,9 @@ fn a_poll_that_waits_for_a_rewrite_sees_the_rows() {
             ("transaction.isolation.mode", isolation),
         ];
         let mut run = server.query(&keys, &Offsets::default());
+
+        // The task begins to read with its first poll.
+        let rewrite = server.transaction("TRUNCATE part; INSERT INTO t VALUES (1)");
         run.poll_until(|_| !server.sql("SELECT 1 FROM pg_locks WHERE NOT granted").is_empty());
 
         rewrite.commit();
