@@ -75,6 +75,10 @@ pub struct Written {
     /// How often the source has truncated the topic to send the table's rows again.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) reloads: u32,
+    /// Whether the source has followed the table's renames, or has reported that it may have missed one. Releases up to
+    /// 0.6.0 do not store it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) follows_renames: bool,
 }
 
 impl Written {

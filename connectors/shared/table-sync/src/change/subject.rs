@@ -80,7 +80,7 @@ declare_subjects! {
         SuspectedRestore = "suspected restore";
         /// The server is another one, or its log went back.
         Diverged = "diverged";
-        /// It had rows when its capture began.
+        /// It had rows when its capture began, or has had changes under another name.
         New = "new";
         /// No captured table has this name any more.
         Gone = "gone";

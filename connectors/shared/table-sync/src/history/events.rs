@@ -1,15 +1,81 @@
 //! Keeps a history in step with what its change log contains, as opposed to what the catalog shows.
 
-use super::{History, MAX_CHANGES};
+use super::{Histories, History, MAX_CHANGES};
 use crate::change::ChangeSubject;
 use crate::{
-    change::{Certainty::Likely, Change},
+    change::{Certainty::Likely, Change, LogRepair},
     earlier_files::unfollowed_renames,
     identity::{Column, Table},
     type_rules::TypeRules,
 };
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Histories {
+    /// Notes that a table's topic may lack changes that were sent under another name, or have those of another table.
+    pub fn note_misrouted(&mut self, name: &str, now_ms: i64) {
+        let Some(history) = self.tables.get_mut(name).filter(|history| !history.is_gone) else { return };
+
+        let text = "a table was renamed, and some changes may have gone to the topic of the wrong name";
+        let mut change = Change::new(Likely, ChangeSubject::New, text);
+        if self.is_change_log {
+            change.log_repair = Some(if history.has_key() { LogRepair::Compare } else { LogRepair::Reload });
+            change.removes_rows = true;
+        }
+
+        history.add(change, now_ms);
+        self.unstored.insert(name.to_owned());
+    }
+
+    /// Reports the tables whose changes releases up to 0.6.0 may have sent under a former name, and those that have such a
+    /// name now. PostgreSQL does not announce a renamed partitioned table, nor a renamed schema unless it `announces_schemas`.
+    /// Call it before a scan is observed, and [`Self::mark_renames_followed`] afterwards.
+    pub fn report_unfollowed_renames(&mut self, announces_schemas: bool, now_ms: i64) {
+        let mut unchecked = self.tables.iter().filter(|(_, history)| history.has_unchecked_rename()).peekable();
+        if unchecked.peek().is_none() {
+            return;
+        }
+
+        let names: BTreeMap<_, _> = self.tables.iter().map(|(name, history)| (&history.topic, name)).collect();
+        let mut affected = BTreeSet::new();
+
+        for (name, history) in unchecked {
+            // An identity is missing if it was too large, as with many partitions.
+            let is_partitioned = history.identity.as_ref().is_none_or(|table| !table.files.contains_key(&table.id));
+
+            for topic in history.former_topics.keys() {
+                let former = names.get(topic).copied();
+                let may_be_schema = former.is_none_or(|former| unqualified(former) == unqualified(name));
+                if is_partitioned || (may_be_schema && !announces_schemas) {
+                    affected.insert(name.clone());
+                    affected.extend(former.cloned());
+                }
+            }
+        }
+
+        for name in affected {
+            self.note_misrouted(&name, now_ms);
+        }
+    }
+
+    /// Notes that no rename so far needs [`Self::report_unfollowed_renames`].
+    pub fn mark_renames_followed(&mut self) {
+        for (name, history) in self.tables.iter_mut().filter(|(_, history)| history.has_unchecked_rename()) {
+            history.written.follows_renames = true;
+            self.unstored.insert(name.clone());
+        }
+    }
+}
+
+/// A table's name without its schema.
+fn unqualified(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(_, table)| table)
+}
 
 impl History {
+    fn has_unchecked_rename(&self) -> bool {
+        !self.former_topics.is_empty() && !self.written.follows_renames
+    }
+
     /// Whether it has recorded a change of this column's type that has caused no truncation.
     pub fn is_retyped_in_place(&self, column: &str) -> bool {
         let subject = ChangeSubject::RetypedColumn(column.to_string());
@@ -166,12 +232,52 @@ fn is_remasked(before: &Table, table: &Table, new: &Column) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Scan;
     use serde_json::json;
 
     /// Its third column has a mask.
     fn table(columns: &[(i32, &str)]) -> Table {
         let columns: Vec<_> = columns.iter().map(|(number, name)| json!({"number": number, "name": name})).collect();
         serde_json::from_value(json!({"columns": columns, "rules": {"masks": {"3": 7}}})).unwrap()
+    }
+
+    /// Observes tables by their names and ids. Those from id 10 on are partitioned.
+    fn observe(histories: &mut Histories, tables: &[(&str, u64)]) {
+        let entry = |&(name, id): &(&str, u64)| {
+            let files = [(if id < 10 { id } else { id + 100 }, 1)].into();
+            (name.to_owned(), (format!("p.{name}"), Table { id, files, ..Table::default() }))
+        };
+        let scan = Scan { tables: tables.iter().map(entry).collect(), reloads_new: true, ..Scan::default() };
+
+        histories.observe(&scan, &BTreeSet::new(), |_| true, 1);
+    }
+
+    /// Starts from the stored form of `histories`, and returns the tables that get a repair.
+    fn restart(histories: &mut Histories, announces_schemas: bool) -> Vec<String> {
+        let stored = histories.tables.iter().map(|(name, history)| (name.clone(), history.to_offset()));
+        *histories = Histories::load(stored).of_change_log(true);
+
+        histories.report_unfollowed_renames(announces_schemas, 2);
+        let reported = histories.take_unstored().into_iter().map(|(name, _)| name).collect();
+        histories.mark_renames_followed();
+        reported
+    }
+
+    #[test]
+    fn an_upgrade_repairs_once_the_tables_of_renames_that_the_server_has_not_announced() {
+        let cases = [(true, &["s.events", "s.visits"][..]), (false, &["new.moved", "s.events", "s.visits"][..])];
+
+        for (announces_schemas, expected) in cases {
+            let mut histories = Histories::default().of_change_log(true);
+            observe(&mut histories, &[("s.events", 10), ("s.kept", 11), ("s.plain", 1), ("old.moved", 2)]);
+            observe(
+                &mut histories,
+                &[("s.visits", 10), ("s.kept", 11), ("s.other", 1), ("new.moved", 2), ("s.events", 3)],
+            );
+
+            assert_eq!(restart(&mut histories, announces_schemas), expected);
+            assert!(restart(&mut histories, announces_schemas).is_empty());
+        }
     }
 
     #[test]
