@@ -35,6 +35,8 @@ use tokio::time::Instant;
 const PAUSE_FACTOR: u32 = 30;
 /// The partitions that one notice names.
 const NAMED_PARTITIONS: usize = 50;
+/// The first server version that announces the tables of a renamed schema again.
+const ANNOUNCES_SCHEMAS_VERSION: u32 = 160_000;
 
 /// The histories of a task's tables. They outlive its readers.
 pub(crate) struct TableChanges {
@@ -169,6 +171,11 @@ impl TableChanges {
         if !self.config.preset.is_mirror() && self.histories().streamed(&table.to_string(), event, now_ms()) {
             self.is_outdated.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// See [`Histories::note_misrouted`].
+    pub(crate) fn misrouted(&self, table: &TableId) {
+        self.histories().note_misrouted(&table.to_string(), now_ms());
     }
 
     /// The checkpoints that store the changed histories, after this many records of a batch.
@@ -348,7 +355,13 @@ impl TableChanges {
         scan.emptied = catalog::written_tables(sql, &(&empty & &scan.added_later)).await?;
         let is_selected =
             |name: &str| name.split_once('.').is_some_and(|(schema, name)| scanner.filters.table(schema, name));
-        self.histories().observe(&scan, &empty, is_selected, now_ms());
+        {
+            let mut histories = self.histories();
+            histories.report_unfollowed_renames(version >= ANNOUNCES_SCHEMAS_VERSION, now_ms());
+            histories.observe(&scan, &empty, is_selected, now_ms());
+            histories.mark_renames_followed();
+        }
+
         scanner.continuity = Continuity::Streamed;
         scanner.has_observed = true;
         scanner.horizon = horizon;

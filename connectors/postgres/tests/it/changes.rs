@@ -6,6 +6,7 @@ use levada_connector_api::{
     testkit::{Offsets, SourceRun},
 };
 use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
 
 fn server(tables: &str) -> Server {
     let server = Server::start();
@@ -179,5 +180,82 @@ fn an_empty_database_is_captured_from_its_first_table() {
     server.app("INSERT INTO t VALUES (2)");
     assert_eq!(events(&mut plain, 1), ["t c 2"]);
     plain.stop();
+    run.stop();
+}
+
+/// The ids that a consumer of inserts and truncations has, by topic.
+#[derive(Debug, Default)]
+struct Copies {
+    ids: BTreeMap<String, BTreeSet<i64>>,
+    /// How many rows were read, and not streamed.
+    reads: usize,
+}
+
+impl Copies {
+    /// Polls until each of these tables has the expected ids.
+    fn follow(&mut self, run: &mut SourceRun, expected: &[(&str, &[i64])]) {
+        crate::server::until(&format!("the copies have {expected:?}"), || {
+            for record in run.poll().unwrap() {
+                let value = json(&record.value);
+                let ids = self.ids.entry(record.topic.to_string()).or_default();
+                if value["op"] == "t" {
+                    ids.clear();
+                }
+                ids.extend(value["after"]["id"].as_i64());
+                self.reads += usize::from(value["op"] == "r");
+            }
+            run.commit().unwrap();
+
+            let has =
+                |table: &str, ids: &[i64]| self.ids.get(&format!("p.{table}")).is_some_and(|own| own.iter().eq(ids));
+            expected.iter().all(|(table, ids)| has(table, ids))
+        });
+    }
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn no_rename_loses_a_change_or_sends_it_past_an_exclusion() {
+    let partitioned = |name: &str| {
+        format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE {name}_p PARTITION OF {name} DEFAULT;"
+        )
+    };
+    let server = server(&["events", "next", "leaving"].map(partitioned).concat());
+    server.app(
+        "CREATE TABLE prices (id int PRIMARY KEY); CREATE SCHEMA acme; CREATE TABLE acme.orders (id int PRIMARY KEY);
+         INSERT INTO events VALUES (0); INSERT INTO next VALUES (0); INSERT INTO leaving VALUES (0);
+         INSERT INTO prices VALUES (0); INSERT INTO acme.orders VALUES (0)",
+    );
+    let mut run = server.preset_source("changes", &[("table.exclude.list", "public.secret")], &Offsets::default());
+    let mut copies = Copies::default();
+    let tables = ["public.events", "public.next", "public.leaving", "public.prices", "acme.orders"];
+    copies.follow(&mut run, &tables.map(|table| (table, &[0][..])));
+
+    // The server announces each table before its first change, and of the later names only those of the ordinary table.
+    server.app(&tables.map(|table| format!("INSERT INTO {table} VALUES (1);")).concat());
+    copies.follow(&mut run, &tables.map(|table| (table, &[0, 1][..])));
+    server.app(
+        "BEGIN; ALTER TABLE events RENAME TO visits; ALTER SCHEMA acme RENAME TO globex; ALTER TABLE leaving RENAME TO secret;
+         ALTER TABLE prices RENAME TO spare; ALTER TABLE next RENAME TO prices; ALTER TABLE spare RENAME TO next;
+         INSERT INTO visits VALUES (2); INSERT INTO globex.orders VALUES (2); INSERT INTO prices VALUES (2);
+         INSERT INTO next VALUES (3); COMMIT",
+    );
+    let renamed = ["public.visits", "globex.orders", "public.prices"];
+    copies.follow(&mut run, &renamed.map(|table| (table, &[0, 1, 2][..])));
+    copies.follow(&mut run, &[("public.next", &[0, 1, 3])]);
+
+    server.app("INSERT INTO secret VALUES (4)");
+    server.app(&renamed.map(|table| format!("INSERT INTO {table} VALUES (4);")).concat());
+    copies.follow(&mut run, &renamed.map(|table| (table, &[0, 1, 2, 4][..])));
+    copies.follow(&mut run, &[("public.next", &[0, 1, 3]), ("public.leaving", &[0, 1])]);
+    assert!(!copies.ids.contains_key("p.public.secret"));
+    assert_eq!(copies.reads, 5 + 4 * 3, "each renamed table is read once more");
+
+    // No scan can see this name.
+    server.app(
+        "BEGIN; ALTER TABLE next RENAME TO brief; INSERT INTO brief VALUES (5); ALTER TABLE brief RENAME TO next; COMMIT",
+    );
+    copies.follow(&mut run, &[("public.next", &[0, 1, 3, 5])]);
     run.stop();
 }

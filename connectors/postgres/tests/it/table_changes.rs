@@ -251,3 +251,40 @@ fn a_table_that_has_left_the_publication_with_its_root_or_its_schema_is_found() 
         crate::server::until("the slot is free", || server.streams() == 0);
     }
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_backlog_keeps_its_names_and_later_changes_get_the_present_ones() {
+    let server = Server::start();
+    server.sql(
+        "CREATE TABLE events (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE rest PARTITION OF events DEFAULT;
+         CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE idle (id int PRIMARY KEY); INSERT INTO t VALUES (0)",
+    );
+    let keys = [("publication.autocreate.mode", "filtered"), ("publish.via.partition.root", "true")];
+    let offsets = Offsets::default();
+    let mut run = server.source(&keys, &offsets);
+    run.take(1).unwrap();
+    wait_for_slot(&server, &mut run);
+    run.commit().unwrap();
+    run.stop();
+    crate::server::until("the slot is free", || server.streams() == 0);
+
+    server.sql("INSERT INTO events VALUES (1); ALTER TABLE events RENAME TO visits");
+    server.sql("ALTER TABLE t RENAME TO brief; INSERT INTO brief VALUES (1); ALTER TABLE brief RENAME TO t");
+    let mut run = server.source(&keys, &offsets);
+    let topics: Vec<_> = run.take(2).unwrap().iter().map(|record| record.topic.to_string()).collect();
+    assert_eq!(topics, ["p.public.events", "p.public.brief"]);
+
+    commit_until(&mut run, "the missing change is reported", || changes(&offsets, "t") == ["likely new"]);
+    assert_eq!(changes(&offsets, "visits"), ["likely new"]);
+    assert!(changes(&offsets, "idle").is_empty());
+
+    // The name changes once the stream has reached the scan. The comparison finds the rows before that.
+    let mut id = 1;
+    crate::server::until("a change has the present name", || {
+        id += 1;
+        server.sql(&format!("INSERT INTO visits VALUES ({id})"));
+        *run.take(1).unwrap()[0].topic == *"p.public.visits"
+    });
+    run.stop();
+}

@@ -21,7 +21,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, TaskSignal};
 use levada_table_sync::source::{Observation, reader::PartId};
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 pub(crate) use levada_connector_debezium::signal::Channel;
 
@@ -66,6 +66,8 @@ pub(crate) enum Query {
     Parents(u32),
     /// Look this table up in the catalog, and load the types that the planner lacks for it: [`Response::Described`].
     Describe(Relation),
+    /// Check whether the tables with these OIDs still have these names: [`Response::Names`].
+    Names(Vec<(u32, TableId)>),
     /// List the captured tables: [`Response::Captured`].
     Captured,
     /// Check whether the transactions have ended that were writing to this table when it was published: [`Response::Writers`].
@@ -101,6 +103,8 @@ pub(crate) enum Response {
     Parents(Vec<TableId>),
     /// The table as the catalog has it now, unless it was dropped.
     Described(Option<TableInfo>),
+    /// The names that are outdated.
+    Names(NameScan),
     /// The OID and name of every captured table.
     Captured(Vec<(u32, TableId)>),
     /// The publication's captured tables.
@@ -131,6 +135,28 @@ pub(crate) enum Response {
     HeartbeatFailed,
     /// The result of a mirror's query.
     Mirror(MirrorResponse),
+}
+
+/// The result of a [`Query::Names`].
+#[derive(Debug)]
+pub(crate) struct NameScan {
+    /// Transactions that it has seen.
+    pub snapshot: DatabaseSnapshot,
+    /// The names that their tables no longer have, each with the present one unless the table was dropped.
+    pub outdated: Vec<((u32, TableId), Option<TableId>)>,
+    /// The end of the WAL after it, if any name is outdated.
+    pub until: Option<u64>,
+}
+
+impl NameScan {
+    /// Compares the `used` names with the `present` ones, which were read after the `snapshot`.
+    pub(crate) fn new(snapshot: DatabaseSnapshot, used: Vec<(u32, TableId)>, present: Vec<(u32, TableId)>) -> Self {
+        let present: HashMap<_, _> = present.into_iter().collect();
+        let outdated = used.into_iter().filter(|(oid, name)| present.get(oid) != Some(name));
+        let outdated = outdated.map(|(oid, name)| ((oid, name), present.get(&oid).cloned())).collect();
+
+        Self { snapshot, outdated, until: None }
+    }
 }
 
 /// A query of a mirror.

@@ -16,6 +16,7 @@
 //! | [`FullRead`] | turns tables that are read in full into events |
 //! | [`ranges::Ranges`] | divides a table among sessions, and resumes its read |
 //! | [`Stream`] | turns the server's messages into events |
+//! | `stream::names::Names` | follows the renames that the server does not announce |
 //! | [`reads::Reads`] | runs the parts that the shared `ReadScheduler` chooses, beside the stream |
 //! | [`stream::mirror::Mirror`] | with `preset=mirror`: scans the catalog |
 //! | [`reads::loads::Loads`] | with `preset=changes`: reads each published table beside the stream |
@@ -48,7 +49,7 @@ mod timers;
 mod uncommitted;
 
 pub(super) use command::Command;
-pub(crate) use command::{Channel, MirrorQuery, MirrorResponse, MirrorScan, Query, Response};
+pub(crate) use command::{Channel, MirrorQuery, MirrorResponse, MirrorScan, NameScan, Query, Response};
 pub(crate) use events::output::{BATCH_BYTES, Delivery, Due, Notice, ROW_OVERHEAD};
 pub(crate) use events::planner::{Planner, Reload};
 pub(crate) use events::repair::{emit_repair, take_absence};

@@ -15,6 +15,7 @@ mod grouping;
 pub(super) mod mirror;
 mod mirror_routes;
 mod mirror_tables;
+mod names;
 mod overlap;
 mod relations;
 mod rows;
@@ -28,8 +29,10 @@ use self::{
     grouping::Grouping,
     mirror::Mirror,
     mirror_routes::Route,
+    names::Names,
     overlap::Overlap,
     relations::{Relations, WaitingRow},
+    rows::changed_tables,
     signals::Signals,
     throttle::ReadThrottle,
 };
@@ -85,6 +88,7 @@ pub(crate) struct Stream {
     copier: FrameCopier,
     transactions: Transactions,
     relations: Relations,
+    names: Names,
     /// The state that only a mirror has.
     mirror: Option<Mirror>,
     /// The state of `snapshot.new.tables=reload`.
@@ -92,7 +96,7 @@ pub(crate) struct Stream {
     overlap: Overlap,
     commits: PendingCommits,
     reads: Reads,
-    /// The change that is handled again once a load has sent the rows that precede it.
+    /// The change that is handled again once a load has sent the rows that precede it, or its table has a new plan.
     waiting_change: Option<WaitingRow>,
     signals: Signals,
     timers: Timers,
@@ -149,6 +153,7 @@ impl Stream {
             copier: FrameCopier::default(),
             transactions,
             relations: Relations::default(),
+            names: Names::new(members),
             mirror: capture.config.preset.is_mirror().then(Mirror::default),
             joins: capture.config.reloads_new_tables().then(Joins::default),
             overlap: Overlap::new(capture.ledger.covered.as_ref()),
@@ -225,7 +230,7 @@ impl Stream {
 
     /// Handles the message at `lsn`, which was parsed from `owner`.
     fn message(&mut self, lsn: u64, owner: &Bytes, message: Message<'_>, now: Now) -> Result<()> {
-        if self.waits_for_numbers(lsn, owner, &message, now) {
+        if self.waits_for_name(lsn, owner, &message, now) || self.waits_for_numbers(lsn, owner, &message, now) {
             return Ok(());
         }
         let capture = &mut self.capture;
@@ -256,14 +261,7 @@ impl Stream {
                     open.origin = Some((name.into(), lsn as i64));
                 }
             }
-            Message::Relation(relation) => {
-                self.signals.announce(&relation, capture.config.snapshot.source_channel());
-                let xid = self.transactions.open.as_ref().map(|open| open.xid);
-                match &mut self.mirror {
-                    Some(mirror) => mirror.routes.announce(relation),
-                    None => self.commands.extend(self.relations.announce(capture, relation, xid, &self.commits, now)),
-                }
-            }
+            Message::Relation(relation) => self.announce(relation, now),
             Message::Logical { transactional: true, lsn, prefix, content } => {
                 self.transactions.message_within(capture, lsn, &prefix, owner.slice_ref(content));
             }
@@ -288,14 +286,13 @@ impl Stream {
     /// Looks up a mirrored table that a message changes, if its columns are not numbered yet. The message is then handled again.
     fn waits_for_numbers(&mut self, lsn: u64, owner: &Bytes, message: &Message<'_>, now: Now) -> bool {
         let Some(mirror) = self.mirror.as_mut().filter(|_| !self.transactions.is_next_sent(lsn)) else { return false };
-        let (oids, rows) = match message {
-            Message::Insert(oid, row) | Message::Delete(oid, row) => (std::slice::from_ref(oid), [Some(*row), None]),
-            Message::Update(oid, old, new) => (std::slice::from_ref(oid), [*old, Some(*new)]),
-            Message::Truncate(oids) => (&oids[..], [None, None]),
-            _ => return false,
+        let rows = match message {
+            Message::Insert(_, row) | Message::Delete(_, row) => [Some(*row), None],
+            Message::Update(_, old, new) => [*old, Some(*new)],
+            _ => [None, None],
         };
         let open = self.transactions.open.as_ref();
-        for oid in oids {
+        for oid in changed_tables(message) {
             let unknown = match mirror.routes.route(&self.capture, *oid, open) {
                 Route::Unnumbered(relation) => Some(relation),
                 Route::Table(plan) => mirror.routes.check_labels(&mut self.capture, &plan, lsn, rows),
@@ -337,6 +334,7 @@ impl Stream {
     fn reached(&mut self, end: u64) {
         self.transactions.reached(end);
         self.capture.incomplete.reached(end);
+        self.names.reached = self.names.reached.max(end);
         if let Some(mirror) = &mut self.mirror {
             mirror.reached = mirror.reached.max(end);
         }
@@ -405,7 +403,7 @@ impl Stream {
     /// When the next job is due that can only be done between two transactions; `None` within a transaction.
     fn round_due(&self) -> Option<Duration> {
         let others = self.reads.deadline().into_iter().chain(self.mirror.as_ref().map(Mirror::deadline));
-        let others = others.chain(self.joins.as_ref().map(|joins| joins.due_at));
+        let others = others.chain(self.joins.as_ref().map(|joins| joins.due_at)).chain(self.names.deadline());
         self.transactions.is_between().then(|| others.fold(self.timers.signals.due(), Duration::min))
     }
 
@@ -576,11 +574,16 @@ impl Stream {
                 if self.capture.config.snapshot.channel("file") {
                     self.commands.push_back(Command::FetchSignals(Channel::File));
                 }
+                // The names need the listing, which `Joins` requests otherwise.
+                if self.joins.is_none() && self.mirror.is_none() {
+                    self.commands.push_back(Command::ListMembers);
+                }
             }
             Chore::ForgetCommits if self.commits.is_full() => self.commands.push_back(Command::Query(Query::Snapshot)),
             Chore::Mirror if between => {
                 self.commands.extend(self.mirror.as_mut().and_then(|mirror| mirror.work(&mut self.capture, now)));
             }
+            Chore::Names if between => self.commands.extend(self.names.work(&mut self.capture, now)),
             Chore::Joins if between => {
                 self.commands.extend(self.joins.as_mut().and_then(|joins| joins.work(&mut self.capture, now)));
             }
@@ -662,7 +665,12 @@ impl Stream {
                 }
                 reads::whole_read(capture, read)?
             }
+            Response::Names(scan) => {
+                self.names.scanned(capture, &mut self.commits, scan, now);
+                Vec::new()
+            }
             Response::Members(members) => {
+                let members = self.names.listed(capture, members);
                 self.reads.members_listed(capture, &members, now);
                 let scheduler = &mut self.reads.scheduler;
                 Vec::from_iter(self.joins.as_mut().and_then(|joins| joins.listed(capture, scheduler, &members, now)))

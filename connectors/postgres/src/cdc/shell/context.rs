@@ -61,6 +61,7 @@ impl<'a> Context<'a> {
                 Notice::Stall(part, text) => problems.set(part, Vec::from_iter(text.map(Diagnostic::stalled))),
                 Notice::Problems(part, found) => problems.set(part, found),
                 Notice::Table(table, event) => table_changes.streamed(&table, event),
+                Notice::Misrouted(table) => table_changes.misrouted(&table),
                 Notice::SuspectedRestore(it) => table_changes.take_suspicion(&it, &mut capture.planner.copies),
                 Notice::Copying(copying) => self.shared.progress.set_copying(copying),
                 Notice::Held(held) => {

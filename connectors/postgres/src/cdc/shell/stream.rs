@@ -5,7 +5,9 @@ use crate::{
     catalog,
     cdc::{
         files::{SignalFile, SpillFiles},
-        machine::{Capture, Channel, Command, Delivery, PartCommand, Query, Replacements, Response, Snapshot, Stream},
+        machine::{
+            Capture, Channel, Command, Delivery, NameScan, PartCommand, Query, Replacements, Response, Snapshot, Stream,
+        },
         monitor,
         server::{self, Database, SnapshotSession},
         settings::Settings,
@@ -308,6 +310,14 @@ async fn run_query(
             Response::Parents(catalog::above(&database.sql, oid).await?)
         }
         Query::Describe(relation) => Response::Described(database.describe(&relation, planner).await?),
+        Query::Names(used) => {
+            let snapshot = database.snapshot().await?;
+            let mut scan = NameScan::new(snapshot, used, catalog::all_tables(&database.sql).await?);
+            if !scan.outdated.is_empty() {
+                scan.until = Some(database.end_of_log().await?.0);
+            }
+            Response::Names(scan)
+        }
         Query::Captured => {
             // A snapshot was requested. The changes that it corrects must be recorded before it, to count as corrected.
             let Settings { table_changes, problems, .. } = around.settings;

@@ -59,6 +59,8 @@ pub(crate) enum Notice {
     Problems(&'static str, Vec<Diagnostic>),
     /// It goes to the table's history.
     Table(TableId, StreamEvent),
+    /// It goes to the table's history too: a rename has sent changes to the wrong topic.
+    Misrouted(TableId),
     /// It goes to the table's history too, which a mirror keeps in its copy.
     SuspectedRestore(RestoreSuspicion),
     /// Replaces the held tables of a mirror, each with the cause.

@@ -29,6 +29,8 @@ pub(crate) struct Ledger {
     pub denied: Vec<DeniedRead>,
     /// Which members of the publication were read.
     pub members: Members,
+    /// The names of the members that cannot be read yet, because their changes may still go to the wrong topic.
+    pub withheld: BTreeSet<String>,
     /// The refills that still need their end markers.
     pub refills: Refills,
     /// The upcoming changes that the initial snapshot already contains.
@@ -73,6 +75,7 @@ impl Ledger {
             was_interrupted: stored.progress.is_some(),
             denied: stored.denied,
             members: Members(stored.loaded),
+            withheld: BTreeSet::new(),
             refills: stored.refills,
             log: stored.log,
             covered: stored.covered,
@@ -138,13 +141,21 @@ impl Ledger {
     /// Takes the publication's members. Requests a refill again if no read is left to end it, as after a snapshot that a
     /// new `snapshot.mode` has abandoned.
     pub(crate) fn settle_refills(&mut self, present: &[Member]) {
-        if self.members.has_pending_reads() || self.tables.has_named_whole() {
+        if self.members.has_pending_reads() || self.tables.has_named_whole() || !self.withheld.is_empty() {
             return;
         }
 
         self.refills.settle();
         self.refills.retain(|name| present.iter().any(|member| member.name == name));
         self.members.request(self.refills.open().cloned());
+    }
+
+    /// Withholds a member, if the source reads those that join. It counts as unread from now on, also after a restart.
+    pub(crate) fn withhold(&mut self, member: &Member) {
+        let Some(loaded) = &mut self.members.0 else { return };
+
+        Arc::make_mut(&mut loaded.members).remove(&member.token);
+        self.withheld.insert(member.name.clone());
     }
 
     /// Notes that an incremental snapshot has skipped a table.

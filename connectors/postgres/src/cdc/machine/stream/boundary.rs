@@ -26,7 +26,7 @@ pub(super) fn take(capture: &mut Capture, loads: &Loads) -> Boundary {
     let mut unsettled = BTreeMap::new();
     if config.preset.is_changes() {
         let requested = ledger.members.0.iter().flat_map(|loaded| &loaded.requested);
-        let read = loads.names().chain(requested).chain(waiting(Method::Whole));
+        let read = loads.names().chain(requested).chain(&ledger.withheld).chain(waiting(Method::Whole));
         unsettled.extend(read.map(|table| (table.clone(), Reason::Copying)));
     }
 

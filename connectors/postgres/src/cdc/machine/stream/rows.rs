@@ -2,15 +2,47 @@
 
 use super::{Stream, relations::WaitingRow};
 use crate::{
-    cdc::machine::{changes::Change, command::Command, events::output::RowOrigin, reads::loads::ChangeOrder},
+    cdc::machine::{changes::Change, command::Command, events::output::RowOrigin, now::Now, reads::loads::ChangeOrder},
     error::Result,
     event::Moment,
+    pgoutput::{Message, Relation},
     table::{RowError, RowSource, Table},
 };
 use levada_connector_api::Bytes;
 use std::sync::Arc;
 
+/// The OIDs of the tables that a message changes.
+pub(super) fn changed_tables<'a>(message: &'a Message<'_>) -> &'a [u32] {
+    match message {
+        Message::Insert(oid, _) | Message::Update(oid, ..) | Message::Delete(oid, _) => std::slice::from_ref(oid),
+        Message::Truncate(oids) => oids,
+        _ => &[],
+    }
+}
+
 impl Stream {
+    /// Handles the announcement of a table, which decides where its next changes go.
+    pub(super) fn announce(&mut self, relation: Relation, now: Now) {
+        self.signals.announce(&relation, self.capture.config.snapshot.source_channel());
+        if let Some(mirror) = &mut self.mirror {
+            mirror.routes.announce(relation);
+            return;
+        }
+
+        let xid = self.transactions.open.as_ref().map(|open| open.xid);
+        self.names.announce(&relation);
+        self.commands.extend(self.relations.announce(&self.capture, relation, xid, &self.commits, now));
+    }
+
+    /// Announces a table that a message changes, if the server has omitted its new name. The message is then handled again.
+    pub(super) fn waits_for_name(&mut self, lsn: u64, owner: &Bytes, message: &Message<'_>, now: Now) -> bool {
+        let Some(relation) = self.names.missing_announcement(changed_tables(message)) else { return false };
+
+        self.announce(relation, now);
+        self.waiting_change = Some(WaitingRow { lsn, message: owner.clone() });
+        true
+    }
+
     /// Advances the position to a change, and emits its events unless they are skipped.
     pub(super) fn change(&mut self, lsn: u64, owner: &Bytes, oid: u32, change: Change<'_>) -> Result<()> {
         self.change_count += 1;
@@ -39,6 +71,8 @@ impl Stream {
         if self.transactions.was_sent(lsn) {
             return Ok(());
         }
+
+        self.names.changed(capture, oid, table.as_deref());
 
         if capture.table_schemas.has_announcements() {
             let at = (commit.unwrap_or(0), lsn);

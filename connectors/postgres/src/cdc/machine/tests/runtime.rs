@@ -107,6 +107,7 @@ impl Runtime {
                 Notice::Info(_)
                 | Notice::Problems(..)
                 | Notice::Table(..)
+                | Notice::Misrouted(_)
                 | Notice::SuspectedRestore(_)
                 | Notice::Held(_)
                 | Notice::Copying(_) => {}
