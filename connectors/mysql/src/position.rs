@@ -17,6 +17,12 @@ impl LogPosition {
         Self { file, offset: 4 }
     }
 
+    /// Whether `other` is in a later file of the same series. Another `log_bin` begins a new series.
+    pub(crate) fn precedes_file_of(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|position| position.file.rsplit_once('.').map(|(base, _)| base));
+        own == others && self.file != other.file && self < other
+    }
+
     /// A number that grows with the binlog of one server.
     pub(crate) fn ordinal(&self) -> u64 {
         let number = self.file.rsplit('.').next().and_then(|number| number.parse::<u64>().ok());

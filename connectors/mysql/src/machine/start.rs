@@ -120,6 +120,8 @@ impl ServerFacts {
         match (file_end, gtids) {
             (Some(end), _) if may_use_file && end < log => Ok(went_back()),
             (Some(_), _) if may_use_file => Ok(Resume::At(start_at(log))),
+            // A restored server gives the GTIDs of its lost transactions to new ones, so these prove nothing.
+            (None, _) if is_same && self.files.last().is_some_and(|end| end.precedes_file_of(log)) => Ok(went_back()),
             (_, Some((gtids, executed))) => {
                 let (sources, mut start) = (config.binlog.sources(), gtids.clone());
                 start.retain_sources(|source| sources.chooses(source));
@@ -218,6 +220,8 @@ mod tests {
             (Some(A), "b.1", 50, None, "has purged the binlog file b.1"),
             (Some(A), "b.3", 101, upto(15), "ends before b.3:101"),
             (Some(A), "b.4", 4, upto(21), "ends before b.4:4"),
+            (Some(A), "b.4", 4, upto(15), "ends before b.4:4"),
+            (Some(A), "former.4", 4, upto(15), "by GTIDs"),
             (Some(A), "b.4", 4, None, "ends before b.4:4"),
             (Some(B), "b.2", 50, None, "only GTIDs can carry"),
             (Some(B), "b.2", 50, upto(21), "a replica that lags"),
