@@ -98,6 +98,22 @@ def test_postgresql_values_without_a_schema_arrive_as_text(daemons, pg):  # noqa
     eventually(lambda: changes("r")[2:], [(2, "NaN"), (3, "NaN")], pipe.worker)
 
 
+def test_a_replicated_transaction_is_no_earlier_than_the_commit_before_it(daemons, pg):  # noqa: F811
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (0)")
+    pipe = Pipeline(daemons(), pg)
+    pipe.expect("t", "id", [(0,)])
+    pg.sql("INSERT INTO copy.t VALUES (1)")
+
+    # A subscription marks its transactions in this way.
+    pg.sql("SELECT pg_replication_origin_create('publisher')")
+    pg.sql("SELECT pg_replication_origin_session_setup('publisher');"
+           "BEGIN; SELECT pg_replication_origin_xact_setup('0/1', '2001-01-01'); INSERT INTO copy.t VALUES (2); COMMIT")
+    pipe.expect("t", "id", [(0,), (1,), (2,)])
+
+    changes = duckdb.read_parquet(f"{pipe.directory('t')}/*.parquet").filter("__op = 'c'")
+    assert changes.aggregate("count(*), count(DISTINCT __commit_time)").fetchall() == [(2, 1)]
+
+
 def test_a_new_snapshot_removes_the_rows_that_were_deleted_meanwhile(daemons, database):  # noqa: F811
     def lose(statements):
         pipe.stop()

@@ -13,6 +13,7 @@ use levada_connector_debezium::{
     signal::TableRequest,
     transaction::TransactionCount,
 };
+use levada_table_sync::CommitClock;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -122,6 +123,8 @@ pub(crate) struct Offset {
     /// The time and the originating server of the last transaction.
     pub ts_sec: Option<i64>,
     pub server_id: Option<i64>,
+    /// With a preset, the highest commit time so far, including that of a partly emitted transaction.
+    pub clock: CommitClock,
     /// The events of the open transaction, with `provide.transaction.metadata`.
     pub transaction: Option<TransactionCount<String>>,
     /// The rest of the initial snapshot.
@@ -195,6 +198,7 @@ impl Offset {
         }
         put("levada_server", server.as_ref().map(|server| json!(server.as_str())));
         put("levada_file_created", file_created.map(Value::from));
+        put("levada_commit_us", self.clock.0.map(Value::from));
         put("levada_snapshot", self.initial.as_ref().map(WholeReads::to_json));
         put("levada_blocking", self.blocking.as_ref().map(WholeReads::to_json));
         put("levada_loads", (!self.loads.is_empty()).then(|| self.loads.values().map(|load| json!(load)).collect()));
@@ -253,6 +257,7 @@ impl Offset {
             keyless: stored.get("levada_keyless").and_then(texts).into_iter().flatten().collect(),
             ts_sec: number("ts_sec")?.map(|seconds| seconds as i64),
             server_id: number("server_id")?.map(|id| id as i64),
+            clock: CommitClock(number("levada_commit_us")?.map(|micros| micros as i64)),
             transaction: text("transaction_id").map(|id| transaction(id, stored)),
             is_snapshot_lost: initial.is_none() && is_in_snapshot(stored),
             initial,
@@ -353,6 +358,7 @@ mod tests {
             repeats_until: Some(log.clone()),
             interleaved_until: Some(log.clone()),
             has_statement: true,
+            clock: CommitClock(Some(5)),
             refills: Refills::from_json(Some(&json!({"open": {"d.t": "one_percent"}}))),
             loads: [(0, Load { table: "d.t".to_owned(), cursor: Some(json!({"rows": 1})), is_trial: true })].into(),
             position: Position { log: log.clone(), gtids: None, server: Some("7".into()), file_created: Some(9) },

@@ -133,6 +133,10 @@ impl Capture {
         mut offset: Offset,
         history: History,
     ) -> Self {
+        // Debezium and earlier releases store only the time of the last transaction.
+        let highest = offset.clock.0.or(offset.ts_sec.map(|seconds| seconds.saturating_mul(1_000_000)));
+        offset.clock.0 = highest.filter(|_| history.has_preset());
+
         // A source that has become a mirror reads all its tables again.
         if config.preset.is_mirror() {
             offset.loads.clear();
@@ -190,7 +194,7 @@ impl Capture {
 
     /// The stream's position and the present time.
     pub(super) fn moment(&self, mark: SnapshotMark) -> Moment {
-        Moment::at(self.offset.position.log.clone(), self.emitter.now / 1000, mark)
+        Moment::at(self.offset.position.log.clone(), self.offset.clock.read_time(self.emitter.now / 1000), mark)
     }
 
     pub(super) fn warn(&mut self, text: String) {

@@ -71,8 +71,8 @@ impl Changes {
         signals: &mut Signals,
     ) -> Result<Option<Item>> {
         (self.moment.log.offset, self.moment.row) = (item.event.position, 0);
-        // Debezium has each statement's time. The event that begins a transaction is written at its commit, with that time.
-        if !self.has_commit_time && !capture.history.is_change_log {
+        // Debezium has each statement's time.
+        if !self.has_commit_time {
             self.moment.micros = i64::from(item.event.timestamp) * 1_000_000;
         }
         let is_emitted = item.index < capture.offset.emitted.events;

@@ -156,7 +156,7 @@ impl Reads {
         if std::mem::take(&mut self.places_stream) || !capture.config.streams() {
             capture.offset.position = view.position.clone();
         }
-        State::CatchingUp(Box::new(Snapshot::new(is_initial, view, now.nanos)))
+        State::CatchingUp(Box::new(Snapshot::new(is_initial, view, capture.offset.clock.read_time(now.nanos / 1000))))
     }
 
     /// Retries a read, or gives its table up. Only the initial snapshot fails the task.

@@ -64,10 +64,10 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn new(is_initial: bool, view: View, nanos: i64) -> Self {
+    pub(super) fn new(is_initial: bool, view: View, micros: i64) -> Self {
         Self {
             is_initial,
-            moment: Moment::at(view.position.log, nanos / 1000, SnapshotMark::Snapshot),
+            moment: Moment::at(view.position.log, micros, SnapshotMark::Snapshot),
             listed: view.tables.into_iter().map(|Listed { name, rows, .. }| (name.to_string(), rows)).collect(),
             current: None,
             held: None,

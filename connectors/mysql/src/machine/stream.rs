@@ -94,6 +94,8 @@ pub(crate) struct Machine {
     is_resending: bool,
     /// The position of the last delivered offset.
     delivered: Option<LogPosition>,
+    /// The end of the binlog when this machine began.
+    backlog_end: LogPosition,
     lag: Duration,
     is_done: bool,
 }
@@ -141,6 +143,7 @@ impl Machine {
             resent: BTreeSet::new(),
             is_resending: false,
             delivered: None,
+            backlog_end: facts.files.last().cloned().unwrap_or_default(),
             lag: Duration::ZERO,
             is_done: false,
         };
@@ -237,12 +240,12 @@ impl Machine {
         capture.jobs.streamed = None;
         let has_run = gap.is_some() || capture.offset != Offset::default() || capture.config.preset.replaces_targets;
         let truncates_all = has_run && capture.config.snapshot.reloads_new_tables();
-        let Offset { signals, selection, mut refills, .. } = std::mem::take(&mut capture.offset);
+        let Offset { signals, selection, clock, mut refills, .. } = std::mem::take(&mut capture.offset);
         if truncates_all {
             refills.note_gap();
         }
         let initial = Some(WholeReads { truncates_all, ..WholeReads::all(!capture.config.snapshots_rows()) });
-        capture.offset = Offset { initial, refills, selection, signals, ..Offset::default() };
+        capture.offset = Offset { initial, refills, selection, signals, clock, ..Offset::default() };
         capture.emitter.end(0);
         self.changes.end();
         capture.commands.extend([Command::Disconnect, Command::Sleep(capture.config.snapshot.delay)]);
@@ -420,13 +423,27 @@ impl Machine {
                 (capture.offset.position, self.first_start) = (position, None);
             }
             Step::Repeats(end) => capture.offset.repeats_until = capture.offset.repeats_until.take().max(Some(end)),
-            Step::Begin(header) => self.changes.begin(header, capture),
+            Step::Begin(mut header) => {
+                if let Some(micros) = commit_time(header.logged_micros, &self.backlog_end, capture, now) {
+                    header.moment.micros = micros;
+                    header.has_commit_time = true;
+                }
+                self.changes.begin(header, capture);
+            }
             Step::Item(item) => {
                 if let Some(rest) = self.changes.apply(item, capture, &mut self.reads, &mut self.signals)? {
                     self.transactions.steps.push_front(Step::Item(rest));
                 }
             }
-            Step::End { position, micros, server_id } => {
+            Step::End { position, micros, logged_micros, server_id } => {
+                // A transaction without captured changes advances the clock too, since later ones were committed after it.
+                let committed = if self.changes.is_open() {
+                    capture.offset.clock.0
+                } else {
+                    commit_time(logged_micros, &self.backlog_end, capture, now)
+                };
+                let micros = committed.unwrap_or(micros);
+
                 capture.emitter.end(micros);
                 if self.changes.end() {
                     capture.jobs.streamed = Some(position.log.clone());
@@ -654,4 +671,12 @@ impl Machine {
     pub(crate) fn take_activity(&mut self) -> (Duration, u64) {
         (self.lag, std::mem::take(&mut self.capture.changes))
     }
+}
+
+/// The time of the transaction at the offset's position. `None` without a preset, where events have Debezium's times.
+fn commit_time(logged_micros: i64, backlog_end: &LogPosition, capture: &mut Capture, now: Now) -> Option<i64> {
+    let Offset { position, clock, .. } = &mut capture.offset;
+    let is_backlog = position.log < *backlog_end;
+
+    capture.history.has_preset().then(|| clock.advance(logged_micros, now.nanos / 1000, is_backlog))
 }

@@ -50,6 +50,9 @@ pub(super) struct Header {
     pub moment: Moment,
     /// Whether the moment has the time of the commit. Otherwise each event has its own time.
     pub has_commit_time: bool,
+    /// The closest that the binlog has to the time of the commit, in microseconds. MariaDB logs only the second in which
+    /// the committing statement began.
+    pub logged_micros: i64,
 }
 
 /// What follows in the order of commits.
@@ -65,6 +68,8 @@ pub(super) enum Step {
     End {
         position: Position,
         micros: i64,
+        /// See [`Header::logged_micros`].
+        logged_micros: i64,
         server_id: u32,
     },
     Run(Command),
@@ -149,8 +154,8 @@ pub(super) struct Transactions {
     /// The start and the rolled-back events of the transaction that is about to be read again.
     outcome: Option<(LogPosition, Vec<Range<u64>>)>,
     prepared: HashMap<Xid, Prepared>,
-    /// The position after an `XA COMMIT`, while its prepared part is read.
-    detour: Option<Position>,
+    /// The position after an `XA COMMIT`, and its [time](Header::logged_micros), while its prepared part is read.
+    detour: Option<(Position, i64)>,
     sources: Option<Choice>,
     includes_query: bool,
 }
@@ -347,18 +352,21 @@ impl Transactions {
         self.is_located = true;
         self.advance(start.clone());
         let (gtid, commit_time, is_explicit) = match &event.body {
-            Body::Gtid(it) => {
-                (it.gtid.clone(), it.commit_time_us.filter(|_| it.gtid.is_some()), it.begins || it.xa.is_some())
-            }
+            Body::Gtid(it) => (it.gtid.clone(), it.commit_time_us, it.begins || it.xa.is_some()),
             _ => (None, None, false),
         };
-        let micros = commit_time.unwrap_or(i64::from(event.timestamp) * 1_000_000);
+        let event_micros = i64::from(event.timestamp) * 1_000_000;
+        let logged_micros = self.detour.as_ref().map(|(_, micros)| *micros).or(commit_time).unwrap_or(event_micros);
+
+        // Debezium reads the commit time only together with a GTID.
+        let commit_time = commit_time.filter(|_| gtid.is_some());
+        let micros = commit_time.unwrap_or(event_micros);
         let moment = Moment {
             server_id: event.server_id,
             gtid: gtid.as_ref().map(|gtid| gtid.to_string().into()),
             ..Moment::at(start, micros, SnapshotMark::Streaming)
         };
-        let header = Header { moment, has_commit_time: commit_time.is_some() };
+        let header = Header { moment, has_commit_time: commit_time.is_some(), logged_micros };
         let is_known =
             self.detour.is_none() && gtid.as_ref().is_some_and(|gtid| self.is_known(gtid, &header.moment.log));
         let (mode, undone) = match self.outcome.take() {
@@ -457,7 +465,10 @@ impl Transactions {
 
     fn commit_prepared(&mut self, commit: Transaction, xid: &Xid, end: LogPosition) {
         let command = match self.prepared.remove(xid) {
-            Some(Prepared { steps: Some(steps), .. }) => {
+            Some(Prepared { steps: Some(mut steps), .. }) => {
+                if let Some(Step::Begin(header)) = steps.first_mut() {
+                    header.logged_micros = commit.header.logged_micros;
+                }
                 self.steps.extend(steps);
                 return self.finish(commit, end);
             }
@@ -466,13 +477,13 @@ impl Transactions {
         };
         let mut after = self.position.clone();
         pass(&mut after, &commit, end, self.flavor);
-        self.detour = Some(after);
+        self.detour = Some((after, commit.header.logged_micros));
         self.steps.push_back(Step::Run(command));
     }
 
     /// Gives up the prepared part that was searched for. Returns the position after its commit.
     pub(super) fn skip_prepared(&mut self) -> LogPosition {
-        if let Some(position) = self.detour.take() {
+        if let Some((position, _)) = self.detour.take() {
             self.position = position.clone();
             self.steps.push_back(Step::Advance(position));
         }
@@ -486,13 +497,13 @@ impl Transactions {
             return;
         }
         self.steps.extend(open.take_steps());
-        let return_to = self.detour.as_ref().map(|after| Step::Run(Command::Connect(start_at(&after.log))));
+        let return_to = self.detour.as_ref().map(|(after, _)| Step::Run(Command::Connect(start_at(&after.log))));
         match self.detour.take() {
-            Some(after) => self.position = after,
+            Some((after, _)) => self.position = after,
             None => pass(&mut self.position, &open, end, self.flavor),
         }
-        let Moment { micros, server_id, .. } = open.header.moment;
-        self.steps.push_back(Step::End { position: self.position.clone(), micros, server_id });
+        let Header { moment: Moment { micros, server_id, .. }, logged_micros, .. } = open.header;
+        self.steps.push_back(Step::End { position: self.position.clone(), micros, logged_micros, server_id });
         self.steps.extend(return_to);
         self.counts_annotations = false;
     }

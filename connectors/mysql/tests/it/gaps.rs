@@ -325,4 +325,5 @@ fn without_gtids_only_the_same_server_is_followed() {
     run.restart(&[("database.port", &other.port.to_string())]);
     assert!(run.error().contains("only GTIDs can carry"));
     crate::signals::an_incremental_snapshot_resumes_while_rows_change(&server);
+    crate::preset::commit_times_never_go_back(&server);
 }

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 on_both_servers!(
     the_connection_and_the_prefix_suffice,
     values_are_exact,
+    commit_times_never_go_back,
     joining_tables_are_read_in_full,
     a_filled_column_is_reported,
     boundaries_lie_where_the_topics_give_one_commit,
@@ -54,6 +55,39 @@ fn values_are_exact(server: &Server) {
     assert_eq!(json(&records[0].value)["after"].as_object().unwrap().len(), 5, "the fields are distinct");
     let Value::Struct(envelope) = &records[0].value else { panic!("no envelope") };
     assert!(envelope.schema.fields[1].schema.fields[1].schema.optional);
+}
+
+pub(crate) fn commit_times_never_go_back(server: &Server) {
+    const YEAR: i64 = 365 * 86_400;
+    let insert =
+        |id: i32, shift: i64| format!("SET timestamp = UNIX_TIMESTAMP() + {shift}; INSERT INTO t VALUES ({id})");
+
+    server.reset("CREATE TABLE t (id INT PRIMARY KEY)");
+    let mut run = Run::streaming(server, &[CHANGES]);
+    server.run(&insert(1, 0));
+    server.run(&insert(2, -YEAR));
+    server.run(&insert(3, YEAR));
+    let mut records = run.sync_records(server);
+
+    // The next task finds these in its backlog.
+    run.task.task.stop();
+    server.run(&insert(4, -YEAR));
+    server.run(&insert(5, YEAR));
+    server.run("SET timestamp = 1; XA START 'x'; INSERT INTO t VALUES (6); XA END 'x'; XA PREPARE 'x'");
+    server.run("SET timestamp = UNIX_TIMESTAMP() + 2; XA COMMIT 'x'");
+    run.restart(&[]);
+    records.extend(run.sync_records(server));
+
+    let times: Vec<_> = records.iter().map(|record| json(&record.value)["source"]["ts_us"].as_i64().unwrap()).collect();
+    let now: i64 = server.sql("SELECT UNIX_TIMESTAMP()")[0].parse().unwrap();
+    assert_eq!(times.len(), 6);
+    assert!(times.is_sorted(), "{times:?}");
+    assert!(times.iter().all(|micros| (micros / 1_000_000 - now).abs() < YEAR / 2), "{times:?}");
+    assert!(times[4] < times[5], "a prepared transaction has the time of its commit: {times:?}");
+
+    if server.is_mysql {
+        assert!(times.is_sorted_by(|earlier, later| earlier < later), "MySQL logs each commit's time: {times:?}");
+    }
 }
 
 fn joining_tables_are_read_in_full(server: &Server) {

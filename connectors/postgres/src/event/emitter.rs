@@ -130,6 +130,11 @@ impl Emitter {
         self.now = nanos;
     }
 
+    /// The time of the next events, in microseconds since 1970.
+    pub(crate) fn now_micros(&self) -> i64 {
+        self.now / 1000
+    }
+
     /// The event count of the open transaction, for the offset.
     pub(crate) fn transaction(&self) -> Option<&TransactionCount> {
         self.transaction.as_ref()

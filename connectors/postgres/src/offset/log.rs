@@ -1,5 +1,6 @@
 //! How far the WAL is processed, and where a stream resumes from there.
 
+use levada_table_sync::CommitClock;
 use std::cmp::Ordering;
 
 /// A position in the log, down to a single event of a transaction.
@@ -15,6 +16,8 @@ pub(crate) struct LogPosition {
     pub tx_id: Option<i64>,
     /// Microseconds since 1970 of the last event.
     pub micros: i64,
+    /// With a preset, the highest commit time so far.
+    pub clock: CommitClock,
     /// Kind of the last event.
     pub message_type: Option<String>,
     /// Events at the position of the last one.

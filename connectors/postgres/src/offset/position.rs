@@ -11,6 +11,7 @@ use levada_connector_debezium::{
     offset::{Incremental, Resync, signals},
     refills::{REFILLS, Refills},
 };
+use levada_table_sync::CommitClock;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -157,6 +158,9 @@ impl Position {
         if let Some(end) = self.log.last_change {
             set("levada_last_change", number(end));
         }
+        if let Some(micros) = self.log.clock.0 {
+            set("levada_commit_us", json!(micros));
+        }
         if let Some(count) = &self.transaction {
             set("transaction_id", json!(count.xid.to_string()));
             for (table, events) in &count.collections {
@@ -243,6 +247,7 @@ impl Position {
                 commit: place("lsn_commit")?,
                 tx_id: number("txId")?,
                 micros: number("ts_usec")?.unwrap_or(0),
+                clock: CommitClock(number("levada_commit_us")?),
                 message_type: text("messageType"),
                 events: number("lsn_events_processed")?.unwrap_or(0).max(0) as u64,
                 last_change: place("levada_last_change")?,
@@ -372,6 +377,7 @@ mod tests {
                 commit: Some(20),
                 tx_id: Some(7),
                 micros: 5,
+                clock: CommitClock(Some(6)),
                 message_type: Some("INSERT".to_owned()),
                 events: 2,
                 last_change: Some(10),

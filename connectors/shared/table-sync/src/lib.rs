@@ -7,6 +7,7 @@
 pub mod change;
 mod clock_skew;
 mod column_ends;
+mod commit_clock;
 pub mod consistency;
 pub mod cutover;
 mod diff;
@@ -44,6 +45,7 @@ mod written;
 pub use change::{LogRepair, Revision, StreamEvent, Unlogged};
 pub use clock_skew::ClockSkew;
 pub use column_ends::{ColumnEnd, ColumnEnds, ReadColumnEnds};
+pub use commit_clock::CommitClock;
 pub use earlier_files::EarlierFiles;
 pub use endpoint_fault::EndpointFault;
 pub use evidence::{Probes, SourceEvidence, UnreadTables};

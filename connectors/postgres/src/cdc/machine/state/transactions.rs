@@ -75,9 +75,16 @@ impl Transactions {
     }
 
     /// A transaction begins at `lsn`.
-    pub(crate) fn begin(&mut self, capture: &mut Capture, lsn: u64, transaction: Transaction) {
+    pub(crate) fn begin(&mut self, capture: &mut Capture, lsn: u64, mut transaction: Transaction) {
         let xid = transaction.xid;
         let log = &mut capture.ledger.log;
+
+        // A transaction that a subscription has applied has the time of its commit on the publisher (invariant 25).
+        if capture.config.preset.name.is_some() {
+            let is_backlog = transaction.commit < self.log_end_at_start;
+            transaction.micros = log.clock.advance(transaction.micros, capture.output.emitter.now_micros(), is_backlog);
+        }
+
         (log.tx_id, log.micros) = (Some(i64::from(xid)), transaction.micros);
         self.open = Some(transaction);
         capture.output.emitter.begin(xid, &self.moment(log, lsn), &mut capture.output.batch);
