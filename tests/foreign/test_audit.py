@@ -48,6 +48,11 @@ def unlogged(server: Any, statements: str) -> None:
     server.sql(f"SET sql_log_bin = 0; {statements}")
 
 
+def has_resolved_doubts(worker: connect.Connect, connector: str) -> bool:
+    offsets = worker.get(f"/connectors/{connector}/offsets").body["offsets"]
+    return any(one["offset"].get("levada_doubts", {}).get("resolved") for one in offsets)
+
+
 def log_statements(server: postgres.Server) -> None:
     server.sql("ALTER DATABASE postgres SET log_statement = 'all'")
 
@@ -231,6 +236,13 @@ def test_no_repair_deletes_the_rows_of_a_copy_after_a_restore_without_a_trace(da
     levada.wait_for(lambda: str(worker.get("/connectors/shop/offsets").body).count("'certainty'") > 1, 120, daemon.log_tail)
     expect_wait()
 
+    # The source itself would reload a table that is swapped in.
+    database.sql("CREATE TABLE copy.next LIKE copy.t; INSERT INTO copy.next SELECT * FROM copy.t;"
+                 "RENAME TABLE copy.t TO copy.old, copy.next TO copy.t; DROP TABLE copy.old")
+    cause = "is stopped" if preset == "mirror" else "another table has taken its name"
+    levada.wait_for(lambda: cause in cli(daemon, "why").stdout, 120, daemon.log_tail)
+    assert 1100 in keys()
+
     assert cli(daemon, "resync", "shop", "--all", "--yes").returncode == 0
     wait_for_copy()
     assert len(keys()) == 2 * ROWS - 1
@@ -263,6 +275,19 @@ def test_a_postgresql_mirror_is_repaired_by_ranges_until_its_server_restarts(dae
 
     levada.wait_for(lambda: "only good rows" in str(problems(worker, "m-source", "table_changed")), 200, daemon.log_tail)
     assert right_rows() == 501
+
+    pg.sql("ALTER TABLE copy.t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (n)")
+    levada.wait_for(lambda: problems(worker, "m-source", "table_held"), 200, daemon.log_tail)
+    assert right_rows() == 501
+
+    assert cli(daemon, "resync", "m-source", "copy.t", "--yes").returncode == 0
+    assert right_rows() == 500
+
+    # The answer ends the caution, so that a later migration may remove any number of rows.
+    levada.wait_for(lambda: has_resolved_doubts(worker, "m-source"), 60, daemon.log_tail)
+    pg.sql("CREATE TABLE copy.next (LIKE copy.t INCLUDING ALL); INSERT INTO copy.next VALUES (1, 1);"
+           "ALTER TABLE copy.t RENAME TO old; ALTER TABLE copy.next RENAME TO t; DROP TABLE copy.old")
+    levada.wait_for(lambda: right_rows() == 1, 200, daemon.log_tail)
 
 
 @pytest.mark.slow

@@ -88,6 +88,30 @@ def test_a_repair_exceeds_the_limit_only_with_its_option(daemons, pg):  # noqa: 
 
 
 @pytest.mark.slow
+def test_a_swap_removes_no_row_while_the_repair_of_a_gap_waits_for_a_user(daemons, database):  # noqa: F811
+    database.sql(TABLE)
+    pipe = Pipeline(daemons(), database, **{"table.include.list": "copy.t"})
+    pipe.expect("t", "id", ROWS)
+
+    lose_position(pipe, database, "DELETE FROM copy.t WHERE id > 1")
+    pipe.resume()
+    wait_for_report(pipe, "lake", "needs_resync")
+
+    swap = "RENAME TABLE copy.t TO copy.old, copy.next TO copy.t"
+    if isinstance(database, postgres.Server):
+        swap = "ALTER TABLE copy.t RENAME TO old; ALTER TABLE copy.next RENAME TO t"
+    database.sql(f"CREATE TABLE copy.next (id int PRIMARY KEY); INSERT INTO copy.next VALUES (1); {swap}")
+
+    levada.wait_for(lambda: "it was replaced" in str(problems(pipe.worker, "shop", "table_changed")), 120, pipe.daemon.log_tail)
+    wait_for_report(pipe, "lake", "needs_resync")
+    pipe.expect("t", "id", ROWS)
+    assert operations(pipe) == {"r": 300}
+
+    assert cli(pipe.daemon, "resync", "shop", "copy.t", "--yes").returncode == 0
+    pipe.expect("t", "id", [(1,)])
+
+
+@pytest.mark.slow
 def test_a_source_with_a_manual_consumer_waits_for_an_action_that_leaves_no_setting(daemons, database):  # noqa: F811
     database.sql(TABLE)
     pipe = Pipeline(daemons(), database, MANUAL_FILES)

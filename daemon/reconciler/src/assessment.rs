@@ -187,8 +187,10 @@ impl TableFacts {
             notices.filter(|notice| self.is_news(notice) && notice.revision > self.own.settled).collect();
         news.extend(recent.iter().map(|notice| format!("table {}: {}", self.record.table, notice.text)));
 
+        // A dropped table has lost its changes, but its copies still have the doubted rows.
+        let has_nothing_open = self.open().next().is_none() && !self.is_doubted_since(Revision::MIN);
         if let Some(last) = last_revision(recent.into_iter())
-            && (settlement.is_some() || self.open().next().is_none())
+            && (settlement.is_some() || has_nothing_open)
         {
             settlement.get_or_insert_default().merge(Review::settled(last));
         }
@@ -219,12 +221,10 @@ impl TableFacts {
         reviews.any(|review| Some(review.settled) < self.record.inherited_at)
     }
 
-    /// Whether a change that removes rows explains all extra rows of a copy. It does not explain those of an open gap, and a
-    /// routed table may share its copy with others.
+    /// Whether a change that removes rows explains all extra rows of a copy. It does not explain those of a gap or a
+    /// restore, and a routed table may share its copy with others.
     fn accepts_evidence(&self, sink: &KeyedSink) -> bool {
-        sink.is_direct
-            && sink.gap_end_offset.is_none()
-            && self.pending(sink).all(|change| change.subject != ChangeSubject::Gap)
+        sink.is_direct && sink.gap_end_offset.is_none() && !self.is_doubted_since(sink.review.settled)
     }
 
     pub(crate) fn open(&self) -> impl Iterator<Item = &Change> {
@@ -332,7 +332,8 @@ impl TableFacts {
     fn plain_repair(&self, sink: &KeyedSink, last: Revision) -> PlainRepair {
         // A rewrite alone may be maintenance. The differences are then a user's own edits of the copy.
         let is_explained = self.pending(sink).any(|change| change.subject != ChangeSubject::Rewritten);
-        if !self.differs(sink) || !is_explained || !self.pending(sink).all(is_followed) || self.has_inherited_rows() {
+        let keeps_rows = self.has_inherited_rows() || self.doubted_sinks().contains(&sink.name.as_str());
+        if !self.differs(sink) || !is_explained || !self.pending(sink).all(is_followed) || keeps_rows {
             return PlainRepair::Manual;
         }
 

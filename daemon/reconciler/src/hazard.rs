@@ -28,7 +28,7 @@ pub enum Hazard {
 impl Hazard {
     /// The hazard of one table, if it has any.
     pub(crate) fn of(pipeline: &Pipeline, facts: &TableFacts) -> Option<Self> {
-        let has_diverged = pipeline.source.gap == Some(StreamGap::Diverged) || facts.has_doubted_copy();
+        let has_diverged = pipeline.source.gap == Some(StreamGap::Diverged) || !facts.doubted_sinks().is_empty();
 
         if has_diverged || has_unconfirmed_change(pipeline, facts) {
             Some(Self::OtherServer)

@@ -10,7 +10,6 @@ use crate::{
     change_log::{ChangeLog, ManualReason, spares_archive},
     schedule::{Cause, Check, MAX_FAILED_REPAIRS, Step},
 };
-use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     FailedAttempt, Revision,
     change::{Certainty, Change, LogRepair},
@@ -47,7 +46,7 @@ impl LogPlan {
             return Err(reason);
         }
         if let Some(reason) = truncation {
-            if missing().any(|change| change.subject == ChangeSubject::Gap) {
+            if outdated.iter().any(OutdatedLog::is_doubted) {
                 return Err(ManualReason::Incomparable(reason));
             }
             repair = LogRepair::Reload;
@@ -79,12 +78,12 @@ fn check_consent(facts: &TableFacts, outdated: &[OutdatedLog<'_>]) -> Result<(),
         return Err(ManualReason::InheritedRows);
     }
 
-    let missing = || outdated.iter().flat_map(OutdatedLog::missing);
-    if missing().any(|change| change.subject == ChangeSubject::SuspectedRestore) {
+    if !facts.doubted_sinks().is_empty() {
         return Err(ManualReason::SuspectedRestore);
     }
 
     // An unconfirmed suspicion causes no repair, but does not prevent one either.
+    let missing = || outdated.iter().flat_map(OutdatedLog::missing);
     let has_cause = facts.logs.iter().any(|log| log.has_gap) || missing().any(|change| change.log_repair.is_some());
     let is_held = missing().any(|change| change.log_repair.is_none() && !change.is_suspicion());
     if is_held || !has_cause { Err(ManualReason::Unconfirmed) } else { Ok(()) }
@@ -112,6 +111,11 @@ impl<'a> OutdatedLog<'a> {
         self.facts.corrected_in(self.log).max(own.sent).max(own.settled).max(own.dismissed)
     }
 
+    /// Whether it may have rows that its table has lost in a gap.
+    fn is_doubted(&self) -> bool {
+        self.facts.is_doubted_since(self.closed())
+    }
+
     /// `attempt`, if it has covered all missing changes.
     fn current(&self, attempt: Option<&'a FailedAttempt>) -> Option<&'a FailedAttempt> {
         FailedAttempt::since(attempt, self.missing().map(|change| change.revision).max()?)
@@ -134,7 +138,7 @@ impl<'a> OutdatedLog<'a> {
         }
 
         let has_failed = FailedAttempt::since(facts.own.failed.as_ref(), facts.overwritten_revision()).is_some();
-        !has_failed && self.missing().all(|change| change.subject != ChangeSubject::Gap)
+        !has_failed && !self.is_doubted()
     }
 
     /// Whether it has a gap that only a truncation closes.
@@ -186,8 +190,7 @@ impl<'a> OutdatedLog<'a> {
 
     /// Whether a change explains any number of extra rows. After a gap, a wrong server looks like such a change.
     fn has_lost_rows(&self) -> bool {
-        self.missing().any(|change| change.removes_rows)
-            && self.missing().all(|change| change.subject != ChangeSubject::Gap)
+        self.missing().any(|change| change.removes_rows) && !self.is_doubted()
     }
 
     fn exceeded_limit(&self) -> Option<ManualReason> {

@@ -12,6 +12,7 @@ use crate::{
     plan::{Plan, ResyncRequest, RunPhase, RunReport},
     refilling::Refilling,
     rejection::{Interruption, MAX_RUNS, Rejection},
+    restore::DoubtSignals,
     resumption,
     run::Run,
     schedule::{Batch, Check, Schedule},
@@ -66,6 +67,7 @@ struct SourceState {
     absences: Absences,
     listing: Listing,
     announced: News,
+    doubt_signals: DoubtSignals,
 }
 
 /// An automatic comparison or repair.
@@ -140,6 +142,7 @@ impl Reconciler {
         let mut survey = Survey::of(&consumers);
         survey.publish(&mut turn, &mut state.announced);
         self.schedule.observe(pipeline.name(), std::mem::take(&mut survey.steps));
+        state.doubt_signals.send(&mut turn, std::mem::take(&mut survey.questions));
 
         let is_requested = state.run.as_ref().is_some_and(|run| !run.report.is_automatic);
         self.follow_check(&mut turn, is_requested, &survey.tables);
@@ -232,8 +235,13 @@ impl Reconciler {
             Consent::WritesAndDeletes => true,
         };
 
-        // A consumer may have changed its mind, and a source that waits may have reached another server (invariant 15).
+        let is_doubted = |record: &TableRecord| {
+            record.doubts().is_open() && turn.consumers.facts(record).doubted_sinks().contains(&sink.as_str())
+        };
+
+        // A consumer may have changed its mind, and the source may have reached another server (invariant 15).
         let is_forbidden = pipeline.source.gap.is_some()
+            || (*repairs && captured().any(is_doubted))
             || (running.batch.repairs_plain_copies() && !captured().all(has_consent))
             || (running.batch.log_repair().is_some() && records().any(|one| turn.consumers.objection(one).is_some()));
 

@@ -311,7 +311,7 @@ impl Run {
 
         self.records.iter().find_map(|record| {
             let now = turn.consumers.latest(record).unwrap_or(record);
-            if now.last_gap() > Some(record.revision) {
+            if now.doubts().last > record.revision {
                 return Some(ManualReason::Unconfirmed);
             }
             turn.consumers.manual_reason(record).or((truncates && now.has_archive).then_some(ManualReason::Archive))

@@ -14,7 +14,7 @@ use crate::{
     turn::Turn,
 };
 use levada_connector_api::{Diagnostic, Remedy};
-use levada_table_sync::{Review, TableRecord, kinds::FILES_MOVED};
+use levada_table_sync::{RestoreSuspicion, Review, TableRecord, kinds::FILES_MOVED};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -47,6 +47,8 @@ fn moved_files(pipeline: &Pipeline, log: &Sink) -> Option<(String, Diagnostic)> 
 pub(crate) struct Survey {
     pub tables: Vec<ChangedTable>,
     pub steps: Vec<Step>,
+    /// The questions about extra rows of which the source has to be told.
+    pub questions: Vec<RestoreSuspicion>,
     /// Whether only a consumer group keeps a keyed copy from its repair.
     pub waits_for_readers: bool,
     log_reports: Vec<(String, Diagnostic)>,
@@ -91,6 +93,7 @@ impl Survey {
 
         self.tables.extend((!report.is_empty()).then_some(report));
         self.steps.extend(steps);
+        self.questions.extend(facts.unrecorded_question());
         self.waits_for_readers |= facts.waits_for_readers();
         self.log_reports.extend(log_reports);
         self.news.extend(news.into_iter().map(|text| (pipeline.name().to_owned(), text)));

@@ -127,7 +127,7 @@ impl Change {
 
     /// Only a comparison shows whether the server is an older one. Its copies may then have the only good rows, so it
     /// names no repair (invariant 15).
-    pub(crate) fn suspected_restore(certainty: Certainty) -> Self {
+    pub fn suspected_restore(certainty: Certainty) -> Self {
         let text = "its server may have been restored from an older copy, so its copies may have the only good rows";
         Self::new(certainty, ChangeSubject::SuspectedRestore, text)
     }

@@ -12,6 +12,7 @@ use crate::{
         Change, LogRepair, Revision, StreamEvent, Unlogged,
     },
     diff::{diff, is_redefined, log_changes, suspect_rewrite},
+    doubts::Doubts,
     earlier_files::EarlierFiles,
     identity::{ColumnId, Table, is_default},
     idle_tables::Contents,
@@ -97,6 +98,9 @@ pub struct History {
     /// The revision of the last change, even if that change has been removed. Earlier releases do not store it.
     #[serde(rename = "levada_revision", skip_serializing_if = "is_default")]
     pub last_added: Revision,
+    /// The doubts whose changes may be gone. `Self::doubts` adds the others. Earlier releases do not store it.
+    #[serde(rename = "levada_doubts", skip_serializing_if = "is_default")]
+    pub earlier_doubts: Doubts,
     /// Whether no captured table has this name now.
     #[serde(rename = "levada_gone", skip_serializing_if = "is_default")]
     pub is_gone: bool,
@@ -173,11 +177,16 @@ impl History {
         self.changes.iter().map(|change| change.revision).fold(self.last_added, Revision::max)
     }
 
+    pub(crate) fn doubts(&self) -> Doubts {
+        self.earlier_doubts.including(&self.changes)
+    }
+
     /// What remains once no table has its name.
     pub(crate) fn ended(&self) -> Self {
         Self {
             topic: self.topic.clone(),
             last_added: self.revision(),
+            earlier_doubts: self.doubts(),
             is_gone: true,
             has_archive: self.has_archive,
             inherited_at: self.inherited_at,
@@ -191,6 +200,8 @@ impl History {
         if change.subject == ChangeSubject::InheritedRows {
             self.inherited_at = Some(self.last_added);
         }
+
+        self.earlier_doubts = self.doubts();
 
         let is_replaced = |old: &mut Change| log_repair::supersedes(&change, old);
         let replaced = self.changes.extract_if(.., is_replaced).last().map(|old| (old.revision, old.scope));
@@ -378,10 +389,10 @@ impl Histories {
     }
 
     /// Whether the source must not reload a table by itself, because its consumers keep rows that it lacks: those of
-    /// dropped partitions, or of inheriting tables (invariant 15).
+    /// dropped partitions or of inheriting tables, or possibly those that its server has lost (invariant 15).
     pub fn forbids_reload(&self, name: &str) -> bool {
         let keeps_rows = |history: &History| (self.archives && history.has_archive) || history.inherited_at.is_some();
-        self.tables.get(name).is_some_and(keeps_rows)
+        self.tables.get(name).is_some_and(|history| keeps_rows(history) || history.doubts().is_open())
     }
 
     /// The tables that [have exposed rows](History::has_exposed_rows).

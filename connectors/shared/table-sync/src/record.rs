@@ -3,6 +3,7 @@
 use crate::change::ChangeSubject;
 use crate::{
     change::{Certainty, Change, Revision},
+    doubts::Doubts,
     history::{History, TABLE_KEY},
     idle_tables::{Contents, RowSchemas},
     review::Review,
@@ -53,6 +54,8 @@ pub struct TableRecord {
     pub was_complete: bool,
     /// See `TableCopy::has_deferred_change`.
     pub has_deferred_change: bool,
+    /// See [`History::earlier_doubts`].
+    pub earlier_doubts: Doubts,
     /// Its changes without row events, open or not.
     pub changes: Vec<Change>,
 }
@@ -87,6 +90,7 @@ impl TableRecord {
         let is_keyless = !has_key && history.identity.is_some();
         let has_exposed_rows = history.has_exposed_rows;
         let revision = history.revision();
+        let earlier_doubts = history.earlier_doubts;
         let is_read_with_children = history.identity.as_ref().is_some_and(|table| table.has_inherited_rows());
         let History { topic, is_gone, renamed_to, has_archive, inherited_at, changes, contents, written, .. } = history;
         let empty = if let Contents::Empty(schemas) = contents { Some(schemas) } else { None };
@@ -115,6 +119,7 @@ impl TableRecord {
             followed_since,
             was_complete,
             has_deferred_change,
+            earlier_doubts,
             changes,
         })
     }
@@ -154,6 +159,11 @@ impl TableRecord {
     /// The revision of the last gap in the source's stream.
     pub fn last_gap(&self) -> Option<Revision> {
         self.changes.iter().filter(|change| change.subject == ChangeSubject::Gap).map(|change| change.revision).max()
+    }
+
+    /// Its last gaps, suspected restores and holds, open or not.
+    pub fn doubts(&self) -> Doubts {
+        self.earlier_doubts.including(&self.changes)
     }
 
     fn after(&self, revision: Revision) -> impl Iterator<Item = &Change> {

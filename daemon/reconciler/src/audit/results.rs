@@ -15,7 +15,7 @@ use crate::{
     turn::Turn,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, verify::Presence};
-use levada_table_sync::RestoreSuspicion;
+use levada_table_sync::{RestoreSuspicion, SuspicionKind};
 
 /// Takes what a run has cost the sink's store.
 pub(super) fn charge(pipeline: &Pipeline, audits: &mut Audits, sink: &str, result: Option<&AuditResult>) {
@@ -100,7 +100,8 @@ pub(super) fn raise_restore(
     Suspicion { range, found, .. }: &Suspicion,
 ) -> bool {
     let pipeline = turn.pipeline;
-    let signal = RestoreSuspicion { table: range.table.clone(), revision: range.pass.revision };
+    let signal =
+        RestoreSuspicion { kind: SuspicionKind::Restore, table: range.table.clone(), revision: range.pass.revision };
     let Some(record) = pipeline.captured().find(|record| record.table == range.table) else { return true };
 
     if !signal.is_among(&record.changes) {

@@ -7,7 +7,7 @@ use levada_connector_api::{
     verify::{Presence, Usage},
 };
 use levada_table_sync::{
-    Outcome, RestoreSuspicion, Review, TableRecord, Verdict,
+    Outcome, RestoreSuspicion, Review, SuspicionKind, TableRecord, Verdict,
     change::{Certainty, Change, ChangeSubject, LogRepair},
 };
 use std::{
@@ -138,7 +138,12 @@ impl World {
             Command::Publish(_) | Command::DemandCommit => {}
             Command::Signal { ref text, .. } => {
                 let signal: serde_json::Value = serde_json::from_str(text).unwrap();
-                match RestoreSuspicion::of(&signal["data"]) {
+                let kind = SuspicionKind::of(signal["type"].as_str().unwrap());
+                match kind.and_then(|kind| RestoreSuspicion::of(kind, &signal["data"])) {
+                    Some(RestoreSuspicion { kind: SuspicionKind::Withdrawn, table, revision }) => {
+                        assert!(!self.precious.contains(&table), "{}: a migration may reload {table}", self.label);
+                        self.record(&table).earlier_doubts.resolved = revision;
+                    }
                     Some(suspicion) => self.suspect_restore(&suspicion.table),
                     None => self.executed.push(command),
                 }
@@ -147,9 +152,13 @@ impl World {
         }
     }
 
+    fn record(&mut self, table: &str) -> &mut TableRecord {
+        self.pipeline.records_mut().iter_mut().find(|record| record.table == table).unwrap()
+    }
+
     /// Adds a change to a table's history, as its source does.
     fn add_change(&mut self, table: &str, change: Change) {
-        let record = self.pipeline.records_mut().iter_mut().find(|record| record.table == table).unwrap();
+        let record = self.record(table);
         record.revision += 1;
         record.changes.push(Change { revision: record.revision, ..change });
     }
@@ -430,6 +439,7 @@ fn after_a_suspected_restore_an_equal_copy_is_cleared_and_a_different_one_waits(
 
         let equal = crate::consumers::Consumers::of(&world.pipeline).facts(&world.pipeline.records[0]);
         assert!(equal.assess().report.is_empty());
+        assert!(!equal.record.doubts().is_open());
         world.expect_wait(1);
     }
 }
@@ -452,5 +462,12 @@ fn a_difference_after_a_restart_is_a_suspected_restore_and_stops_the_repair_of_a
 
         let changes: Vec<_> = world.pipeline.records.iter().map(|record| record.changes.len()).collect();
         assert_eq!(changes, [0, 2]);
+
+        // A full history drops its oldest change.
+        let record = world.record("t1");
+        record.earlier_doubts = record.doubts();
+        record.changes.remove(0);
+        world.run_for(3 * HOUR);
+        world.expect_wait(1);
     }
 }

@@ -5,7 +5,7 @@ use crate::*;
 use levada_connector_api::{Diagnostic, TableCondition};
 use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
-    Review, StreamGap, TableRecord, Unlogged,
+    Outcome, RestoreSuspicion, Review, StreamGap, SuspicionKind, TableRecord, Unlogged, Verdict,
     change::{Certainty, Change, LogRepair},
 };
 use std::time::Duration;
@@ -415,6 +415,55 @@ fn inherited_rows_wait_for_a_user_until_each_copy_is_found_equal() {
         sink.connector.reviews.extend([(name.clone(), Review::settled(5))]);
     }
     assert_eq!(hazard_and_repair(&pipeline), (None, true));
+}
+
+#[test]
+fn no_migration_explains_the_extra_rows_of_a_copy_until_its_doubt_is_resolved() {
+    for (preset, settled) in [(Preset::Mirror, 0), (Preset::Mirror, 5), (Preset::Changes, 0), (Preset::Changes, 5)] {
+        // The change that has raised the doubt is gone, as after a reload that a sink has discarded.
+        let mut pipeline = changed(preset, Certainty::Likely, ChangeSubject::Swapped);
+        let record = &mut pipeline.records_mut()[0];
+        record.earlier_doubts.last = 5;
+        record.changes[0].log_repair = Some(LogRepair::Compare);
+        record.changes[0] = record.changes[0].clone().sparse().removing_rows();
+
+        let name = pipeline.review_name(&pipeline.records[0]);
+        pipeline.source.connector.reviews.extend([(name, Review::settled(settled))]);
+
+        let steps = crate::consumers::Consumers::of(&pipeline).facts(&pipeline.records[0]).assess().steps;
+        assert_eq!(steps[0].check.as_ref().unwrap().has_lost_rows, settled == 5, "{preset:?}");
+
+        let has_withdrawal = step(&pipeline).iter().any(|command| matches!(command, Command::Signal { .. }));
+        assert_eq!(has_withdrawal, settled == 5, "{preset:?}");
+    }
+}
+
+#[test]
+fn a_question_about_extra_rows_reaches_the_source_and_outlasts_a_migration() {
+    for preset in [Preset::Mirror, Preset::Changes] {
+        let mut pipeline = changed(preset, Certainty::Likely, ChangeSubject::Rewritten);
+        let name = pipeline.review_name(&pipeline.records[0]);
+        let outcome = Outcome { verdict: Verdict::Different, max_deletes: Some(100), ..Outcome::default() };
+        for sink in &mut pipeline.sinks {
+            sink.connector.reviews.extend([(name.clone(), Review::default().compared(10, &outcome, true, false))]);
+        }
+        pipeline.source.connector.reviews.extend((preset == Preset::Mirror).then(|| (name, Review::sent(10))));
+
+        let record = &mut pipeline.records_mut()[0];
+        record.revision = 11;
+        record.changes.push(Change { revision: 11, ..Change::detached_partition() });
+        for change in &mut record.changes {
+            change.log_repair = Some(LogRepair::Compare);
+        }
+
+        let steps = crate::consumers::Consumers::of(&pipeline).facts(&pipeline.records[0]).assess().steps;
+        assert!(!steps[0].check.as_ref().unwrap().has_lost_rows, "{preset:?}");
+
+        let expected = RestoreSuspicion { kind: SuspicionKind::ExtraRows, table: "a".to_owned(), revision: 10 };
+        let is_expected =
+            |command: &Command| matches!(command, Command::Signal { text, .. } if *text == expected.signal_text());
+        assert!(step(&pipeline).iter().any(is_expected), "{preset:?}");
+    }
 }
 
 #[test]

@@ -113,7 +113,7 @@ fn simulate(mut world: World, seconds: u32, odds: u64) -> Vec<Command> {
     // A user confirms whatever waits. Only a gap of the stream or an archive justifies that.
     for table in TABLES {
         if waits_for_user(&world, table) {
-            let has_had_gap = world.pipeline().records.iter().any(|record| record.last_gap().is_some());
+            let has_had_gap = world.pipeline().records.iter().any(|record| record.doubts().last > 0);
             assert!(has_had_gap || world.archived.contains(table), "{}: {table} waits for a user", world.label);
 
             world.crash_after = None;

@@ -4,8 +4,8 @@
 use crate::*;
 use levada_connector_api::{RowHandling, SourceOffset, TopicPartition};
 use levada_table_sync::{
-    Column, Continuity, Histories, LogRepair, Outcome, Resumption, Review, Scan, StreamEvent, StreamGap, TABLE_KEY,
-    Table, TableRecord, Unlogged, Verdict, target::Confirmation,
+    Column, Continuity, Histories, LogRepair, Outcome, RestoreSuspicion, Resumption, Review, Scan, StreamEvent,
+    StreamGap, SuspicionKind, TABLE_KEY, Table, TableRecord, Unlogged, Verdict, target::Confirmation,
 };
 use serde_json::{Value, json};
 use std::{
@@ -218,7 +218,10 @@ impl World {
         let tables = TABLES.into_iter().zip(1..).filter(|(name, _)| Some(*name) != excluded).map(entry).collect();
         let scan = Scan { tables, continuity, ..Scan::default() };
         self.worker.histories.observe(&scan, &BTreeSet::new(), |name| Some(name) != excluded, self.worker.clock_ms);
+        self.store_histories();
+    }
 
+    fn store_histories(&mut self) {
         for (table, offset) in self.worker.histories.take_unstored() {
             let partition = json!({ "server": SOURCE, TABLE_KEY: table });
             self.records.insert(table.clone(), TableRecord::parse(partition.as_object().unwrap(), &offset).unwrap());
@@ -603,6 +606,14 @@ impl World {
             Command::ForgetVerdicts { .. } => unreachable!("no sink has stored verdicts"),
             Command::StoreAudits(_) | Command::MarkUnreadable { .. } => unreachable!("no sink is audited"),
             Command::CloseGaps { sink, ids } => self.close_gaps(&sink, &ids),
+            Command::Signal { id, text } if SuspicionKind::of(&id).is_some() => {
+                let signal: Value = serde_json::from_str(&text).unwrap();
+                if !self.fails() {
+                    let suspicion = RestoreSuspicion::of(SuspicionKind::of(&id).unwrap(), &signal["data"]).unwrap();
+                    self.worker.histories.take_suspicion(&suspicion, 0);
+                    self.store_histories();
+                }
+            }
             Command::Signal { id, text } => match Resumption::of(&text) {
                 Some(resumption) => self.permit(resumption),
                 None => self.signal(id, &serde_json::from_str::<Value>(&text).unwrap()["data"]),

@@ -54,7 +54,7 @@ pub enum SignalEffect {
     Repair(String, Repair),
     /// Scan a mirror's catalog, unless a scan has begun after this log position.
     Scan(u64),
-    /// Add a suspected restore to a table's history.
+    /// Add a suspicion to a table's history, or withdraw it.
     SuspectRestore(RestoreSuspicion),
     /// Write to the log.
     Inform(String),

@@ -1,6 +1,6 @@
 //! Parses signals, such as the rows of the signal table.
 
-use levada_table_sync::{LogRepair, RestoreSuspicion, target::Confirmation};
+use levada_table_sync::{LogRepair, RestoreSuspicion, SuspicionKind, target::Confirmation};
 use serde_json::{Value, json};
 
 /// The maximum number of tables that may wait to be read.
@@ -168,7 +168,7 @@ pub enum Signal {
     Repair(Repair),
     /// Scan a mirror's catalog now, unless a scan has begun after this log position.
     Scan(u64),
-    /// Record that a table's server may be a restored one.
+    /// Record that a table's copies may have the only good rows, or that they are equal again.
     SuspectRestore(RestoreSuspicion),
 }
 
@@ -184,6 +184,11 @@ impl Signal {
             None => Value::Null,
             Some(data) => serde_json::from_str(data).map_err(|_| "its data is not valid JSON".to_owned())?,
         };
+        if let Some(kind) = SuspicionKind::of(kind) {
+            let suspicion = RestoreSuspicion::of(kind, &data).ok_or("it needs a table and a revision")?;
+            return Ok(Some(Self::SuspectRestore(suspicion)));
+        }
+
         let way = data.get("type").and_then(Value::as_str).unwrap_or("incremental");
         let blocks = way.eq_ignore_ascii_case("blocking");
         Ok(Some(match kind {
@@ -203,9 +208,6 @@ impl Signal {
                 );
             }
             "levada-scan" => Self::Scan(data.get("position").and_then(Value::as_u64).unwrap_or(0)),
-            RestoreSuspicion::SIGNAL_TYPE => {
-                Self::SuspectRestore(RestoreSuspicion::of(&data).ok_or("it needs a table and a revision")?)
-            }
             "stop-snapshot" => Self::Stop(names(&data)),
             "repair" => Self::Repair(Repair::parse(&data).ok_or("it needs a data-collection and a list of keys")?),
             "pause-snapshot" => Self::Pause,

@@ -15,11 +15,10 @@ impl Histories {
         }
     }
 
-    /// The same for one table that the audit has found to differ.
+    /// Takes what the worker's comparisons have shown about one table.
     pub fn take_suspicion(&mut self, suspicion: &RestoreSuspicion, now_ms: i64) {
         let history = self.tables.get_mut(&suspicion.table);
-        if let Some(history) = history.filter(|history| !suspicion.is_among(&history.changes)) {
-            history.add(Change::suspected_restore(Likely), now_ms);
+        if history.is_some_and(|history| suspicion.apply(history, Likely, now_ms)) {
             self.unstored.insert(suspicion.table.clone());
         }
     }

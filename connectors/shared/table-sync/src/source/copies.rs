@@ -155,7 +155,7 @@ impl Copies {
     /// cause. Even if the reload has no limit now, a user's request may give it one.
     fn track_deletes(&mut self, old: &TableCopy, new: &TableCopy) {
         let needs_reload = matches!(new.state, State::ReadDue { .. } | State::Reloading { .. });
-        let is_countable = old.table_id == new.table_id && new.has_key() && !new.has_gap();
+        let is_countable = old.table_id == new.table_id && new.has_key() && !new.is_doubted();
 
         if !needs_reload || !is_countable {
             self.forget_deletes(old.table_id);
@@ -231,11 +231,11 @@ impl Copies {
         }
     }
 
-    /// The same for one table that the audit has found to differ.
+    /// Takes what the worker's comparisons have shown about one table.
     pub fn take_suspicion(&mut self, suspicion: &RestoreSuspicion, now_ms: i64) {
-        let copy = self.by_name.get(&suspicion.table).filter(|copy| !suspicion.is_among(&copy.history.changes));
-        if let Some(mut copy) = copy.cloned() {
-            copy.history.add(Change::suspected_restore(Certainty::Possible), now_ms);
+        if let Some(mut copy) = self.by_name.get(&suspicion.table).cloned()
+            && suspicion.apply(&mut copy.history, Certainty::Possible, now_ms)
+        {
             self.put(suspicion.table.clone(), copy);
         }
     }
@@ -425,7 +425,14 @@ impl Copies {
 
     /// Begins a part of a read. Returns the table's copy as it was before, but with the present layout. If that has a
     /// [`TableCopy::read_progress`], the part continues a read. Otherwise it is the first one.
+    ///
+    /// Every reload passes here, so this holds a copy that may have the only good rows, and returns `None` (invariant 15).
     pub fn begin_read(&mut self, seen: &SeenTable, now_ms: i64) -> Option<TableCopy> {
+        if self.fed_by(seen.identity.id)?.forbids_reload() {
+            self.update(seen.identity.id, |copy| copy.hold(HoldCause::SuspectedRestore, now_ms));
+            return None;
+        }
+
         let types = self.types;
         self.update(seen.identity.id, |copy| copy.begin_read(seen, types, now_ms))
     }

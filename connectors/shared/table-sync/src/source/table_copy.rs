@@ -8,6 +8,7 @@ use crate::{
         Change, Unlogged,
     },
     diff::diff,
+    doubts::Doubts,
     format::{
         Constants, DeleteLimit, Description, Layout, LayoutColumn, Migration, Reload,
         indexes::{Index, KnownIndexes},
@@ -68,6 +69,7 @@ pub struct ReadPoint {
 pub(super) enum HoldCause {
     Diverged,
     NameTaken,
+    SuspectedRestore,
 }
 
 impl HoldCause {
@@ -76,6 +78,7 @@ impl HoldCause {
         match self {
             Self::Diverged => ChangeSubject::Diverged,
             Self::NameTaken => ChangeSubject::NameTaken,
+            Self::SuspectedRestore => ChangeSubject::SuspectedRestore,
         }
     }
 
@@ -83,6 +86,10 @@ impl HoldCause {
         let text = match self {
             Self::Diverged => "the server is another one, or its log went back as after a restore",
             Self::NameTaken => "another table has taken the name of a dropped one, whose copy is kept",
+            Self::SuspectedRestore => {
+                "it has to be read again, but its server may have been restored from an older copy, so its copies may \
+                 have the only good rows"
+            }
         };
 
         Change { needs_confirmation: true, ..Change::new(Certain, self.subject(), text) }
@@ -178,8 +185,14 @@ impl TableCopy {
         !self.layout.key.is_empty()
     }
 
-    pub(super) fn has_gap(&self) -> bool {
-        self.history.changes.iter().any(|change| change.subject == ChangeSubject::Gap)
+    /// Whether it may have rows that its table has lost without an event.
+    pub(super) fn is_doubted(&self) -> bool {
+        self.history.doubts().is_open()
+    }
+
+    /// Whether a reload would replace its rows with those of a server that looks restored, and no user has confirmed that.
+    pub(super) fn forbids_reload(&self) -> bool {
+        self.history.doubts().suspects_restore() && self.was_complete() && self.reload_limit.confirmed().is_none()
     }
 
     pub(super) fn is_held_for(&self, cause: HoldCause) -> bool {
@@ -264,9 +277,8 @@ impl TableCopy {
     fn delete_limit(&self) -> DeleteLimit {
         match self.reload_limit {
             ReloadLimit::Confirmed(limit) => limit,
-            // No later evidence explains the rows that a gap has removed, and only the worker knows whether they were
-            // repaired. So the default stays until a user has confirmed a reload.
-            ReloadLimit::Lifted if !self.has_gap() => DeleteLimit::UNLIMITED,
+            // No later evidence explains the rows that a gap has removed, so the default stays until they are repaired.
+            ReloadLimit::Lifted if !self.is_doubted() => DeleteLimit::UNLIMITED,
             ReloadLimit::Lifted | ReloadLimit::Default => DeleteLimit::OnePercent,
         }
     }
@@ -347,6 +359,11 @@ impl TableCopy {
         self.indexes.resend();
 
         if !had_limit || before.reload_limit.confirmed().is_some() {
+            // A sink may discard a reload that has a limit, and then still has the doubted rows.
+            let doubts = self.history.doubts();
+            let resolved = if had_limit { doubts.resolved } else { doubts.last };
+            self.history.earlier_doubts = Doubts { restore: 0, resolved, ..doubts };
+
             self.history.changes.retain(|change| change.certainty == Notice);
         }
         if may_be_discarded && self.has_key() {

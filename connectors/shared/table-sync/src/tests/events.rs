@@ -4,6 +4,7 @@ use super::*;
 use crate::{
     LogDetails,
     LogRepair::{self, Compare, Reload},
+    RestoreSuspicion, SuspicionKind,
     change::Certainty::Likely,
     history::History,
 };
@@ -203,4 +204,28 @@ fn an_archive_follows_a_renamed_column_until_its_name_is_reused() {
     log.scan(reused);
     assert!(log.history().earlier.names.is_empty());
     assert!(log.source.changes("t").contains(&"notice archived y".to_owned()));
+}
+
+#[test]
+fn a_swapped_table_is_left_to_the_worker_until_a_doubt_is_resolved() {
+    let causes: [fn(&mut Histories); 2] = [
+        |histories| histories.suspect_restore(100),
+        |histories| observing(Scan { continuity: Continuity::Gap, ..scan(&[("t", table())]) })(histories),
+    ];
+
+    for cause in causes {
+        let mut log = Log::of(table(), false);
+        change_log(&mut log.source, false, cause);
+        let revision = log.history().revision();
+
+        // A scan sees the name without a table.
+        change_log(&mut log.source, false, observing(scan(&[])));
+        log.scan(Table { id: 2, ..table() });
+
+        for (revision, is_forbidden) in [(revision - 1, true), (revision, false)] {
+            let withdrawal = RestoreSuspicion { kind: SuspicionKind::Withdrawn, table: "t".to_owned(), revision };
+            change_log(&mut log.source, false, |histories| histories.take_suspicion(&withdrawal, 100));
+            change_log(&mut log.source, false, |histories| assert_eq!(histories.forbids_reload("t"), is_forbidden));
+        }
+    }
 }

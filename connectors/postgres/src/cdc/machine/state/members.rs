@@ -79,11 +79,13 @@ impl Members {
         present.iter().filter(|member| loads.contains_key(&member.oid)).map(|member| member.name.clone()).collect()
     }
 
-    /// Counts the members that have joined again and forbid a reload as read, unless a user has requested them. Returns them.
+    /// Counts the members that have joined again and forbid a reload as read, unless a user has requested them or their
+    /// read has begun. Returns them.
     pub(crate) fn spare_kept_rows<'a>(&mut self, present: &'a [Member]) -> Vec<&'a Member> {
         let Some(loaded) = &mut self.0 else { return Vec::new() };
 
         let spared = present.iter().filter(|member| member.forbids_reload && !loaded.requested.contains(&member.name));
+        let spared = spared.filter(|member| loaded.reading != Some(member.token));
         spared.filter(|member| Arc::make_mut(&mut loaded.members).insert(member.token)).collect()
     }
 

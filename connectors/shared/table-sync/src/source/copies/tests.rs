@@ -2,8 +2,11 @@
 
 use super::*;
 use crate::{
+    change::ChangeSubject,
     format::{DeleteLimit, Reload, layout::tests::layout},
+    history::MAX_CHANGES,
     identity::Table,
+    restore_suspicion::SuspicionKind,
 };
 
 fn seen(name: &str, id: u64) -> SeenTable {
@@ -30,8 +33,9 @@ fn scan(copies: &mut Copies, tables: &[(&str, u64)]) -> Vec<(String, Option<Relo
     copies.observe(&Observation { tables: tables.clone(), unpublished, ..Observation::default() }, |_| true, 1);
     let mut reads = Vec::new();
     for table in tables {
-        if copies.fed_by(table.identity.id).is_some_and(|copy| copy.phase() != Phase::Following) {
-            let before = copies.begin_read(&table, 1).unwrap();
+        if copies.fed_by(table.identity.id).is_some_and(|copy| copy.phase() != Phase::Following)
+            && let Some(before) = copies.begin_read(&table, 1)
+        {
             copies.end_read(&before, ReadPoint { snapshot: String::new(), until: 0 }, 1);
             reads.push((before.topic().to_owned(), before.end_of_read()));
         }
@@ -221,8 +225,76 @@ fn a_later_migration_does_not_lift_the_limit_after_a_gap() {
     assert_eq!(scan(copies, &[("t", 1)]), [read("p.s.t", Some(Reload::EndWithinLimit))]);
     copies.request("s.t", Some(&Confirmation([("s.t".to_owned(), DeleteLimit::Rows(5))].into())), false);
     scan(copies, &[("t", 1)]);
-    copies.doubt(1);
-    assert_eq!(scan(copies, &[("t", 1)]), [read("p.s.t", Some(Reload::End))]);
+
+    // The sink may have discarded that reload too. A swap then loses the history's changes.
+    scan(copies, &[("-t", 2)]);
+    assert_eq!(scan(copies, &[("t", 2)]), [read("p.s.t", Some(Reload::EndWithinLimit))]);
+
+    conclude(copies, SuspicionKind::Withdrawn);
+    copies.doubt(2);
+    assert_eq!(scan(copies, &[("t", 2)]), [read("p.s.t", Some(Reload::End))]);
+}
+
+#[test]
+fn a_later_migration_does_not_lift_the_limit_that_a_repair_has_exceeded() {
+    let copies = &mut Copies::default();
+    scan(copies, &[("t", 1)]);
+    copies.unlogged(1, Unlogged::Indirect, 1);
+
+    conclude(copies, SuspicionKind::ExtraRows);
+
+    assert_eq!(scan(copies, &[("t", 2)]), [read("p.s.t", Some(Reload::EndWithinLimit))]);
+}
+
+/// The worker has compared the copies of `s.t`.
+fn conclude(copies: &mut Copies, kind: SuspicionKind) {
+    let revision = copies.named("s.t").unwrap().history.revision();
+    copies.take_suspicion(&RestoreSuspicion { kind, table: "s.t".to_owned(), revision }, 1);
+}
+
+#[test]
+fn no_migration_reloads_a_copy_while_a_restore_is_suspected() {
+    let migrations: [fn(&mut Copies) -> u64; 4] = [
+        |copies| {
+            copies.doubt(1);
+            1
+        },
+        |_| 2,
+        |copies| {
+            scan(copies, &[("-t", 2)]);
+            2
+        },
+        |copies| {
+            let mut copy = copies.named("s.t").unwrap().clone();
+            for number in 0..MAX_CHANGES {
+                copy.history.add(Change::new(Certainty::Likely, ChangeSubject::AddedColumn(number.to_string()), ""), 1);
+            }
+            copies.put("s.t".to_owned(), copy);
+            2
+        },
+    ];
+
+    for (migrate, is_withdrawn) in migrations.into_iter().flat_map(|migrate| [(migrate, false), (migrate, true)]) {
+        let copies = &mut Copies::default();
+        scan(copies, &[("t", 1)]);
+        copies.suspect_restore(1);
+        if is_withdrawn {
+            conclude(copies, SuspicionKind::Withdrawn);
+        }
+
+        let table = [("t", migrate(copies))];
+        if is_withdrawn {
+            assert_eq!(scan(copies, &table), [read("p.s.t", Some(Reload::End))]);
+            continue;
+        }
+
+        assert_eq!(scan(copies, &table), []);
+        assert_eq!(scan(copies, &table), []);
+        assert_eq!(copies.request("s.t", None, true), Resync::Rejected);
+
+        copies.request("s.t", Some(&Confirmation::default()), false);
+        assert_eq!(scan(copies, &table), [read("p.s.t", Some(Reload::EndWithinLimit))]);
+    }
 }
 
 #[test]
