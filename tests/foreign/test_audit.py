@@ -249,6 +249,35 @@ def test_no_repair_deletes_the_rows_of_a_copy_after_a_restore_without_a_trace(da
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("database", ["mariadb"], indirect=True)
+def test_a_migration_keeps_the_rows_that_a_mirror_has_asked_about(daemons: Any, database: Any, pg: postgres.Server) -> None:  # noqa: F811
+    def copied_rows() -> int:
+        return int(pg.sql("SELECT count(*) FROM copy.t", "target"))
+
+    create_tables(database, "t")
+    pg.sql("CREATE DATABASE target")
+    daemon = daemons()
+    target = f"postgres://postgres@127.0.0.1:{pg.port}/target"
+    assert cli(daemon, "mirror", f"mysql://root@127.0.0.1:{database.port}/copy", "--to", target, "--name", "m", "--wait").returncode == 0
+    worker = connect.Connect(daemon.rest_url)
+
+    # A dump restores a table in this way, and only the table's creation time shows it.
+    worker.put("/connectors/m-source/stop")
+    worker.wait_for_states("m-source", "STOPPED")
+    unlogged(database, "DO SLEEP(1); DELETE FROM copy.t WHERE id >= 100; ALTER TABLE copy.t FORCE")
+    worker.put("/connectors/m-source/resume")
+    levada.wait_for(lambda: "levada_doubts" in worker.get("/connectors/m-source/offsets").text, 120, daemon.log_tail)
+
+    database.sql("ALTER TABLE copy.t DROP PRIMARY KEY, ADD PRIMARY KEY (id, n)")
+    levada.wait_for(lambda: problems(worker, "m-sink", "reload_discarded"), 120, daemon.log_tail)
+    assert copied_rows() == ROWS
+
+    assert "levada resync m-source copy.t --max-deletes 100" in cli(daemon, "why").stdout
+    assert cli(daemon, "resync", "m-source", "copy.t", "--max-deletes", "100", "--yes").returncode == 0
+    assert copied_rows() == 100
+
+
+@pytest.mark.slow
 def test_a_postgresql_mirror_is_repaired_by_ranges_until_its_server_restarts(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY, n int); INSERT INTO copy.t SELECT g, g FROM generate_series(0, 499) g")
     pg.sql("CREATE DATABASE target")
