@@ -1,10 +1,10 @@
 //! Finds the tables that reach a change log with no record at all, which no task can notice.
 
 use crate::{
-    change_log::Loss,
     command::{Command, Response},
     dropped::DroppedTables,
     pipeline::{PartitionPosition, Sink},
+    planning::Loss,
     turn::Turn,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, cluster::with_empty_start};

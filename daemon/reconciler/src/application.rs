@@ -4,9 +4,9 @@
 //! it too. It counts as a change log only without such a sink, or for a gap of its own.
 
 use crate::{
-    change_log::{ChangeLog, ManualReason},
     consumers::Consumers,
     pipeline::{Application, Pipeline},
+    planning::{CopyFacts, NeedsUser},
     refill::{Refill, RefillStage, RefilledTable},
 };
 use levada_table_sync::TableRecord;
@@ -18,17 +18,16 @@ fn refill_name(application: &Application) -> String {
 }
 
 /// The reason of an application that reads a table, and does not allow its repair.
-pub(crate) fn objection(pipeline: &Pipeline, record: &TableRecord) -> Option<ManualReason> {
+pub(crate) fn objection(pipeline: &Pipeline, record: &TableRecord) -> Option<NeedsUser> {
     pipeline.applications.iter().find_map(|application| {
         let reason = pipeline.topics(record).iter().find_map(|topic| application.objections.get(topic))?;
-        Some(ManualReason::Application { name: application.name.clone(), reason: reason.clone() })
+        Some(NeedsUser::Application { name: application.name.clone(), reason: reason.clone() })
     })
 }
 
 /// The applications that need repairs of their own. `has_sink` says whether a sink keeps the table.
-pub(crate) fn logs(consumers: &Consumers<'_>, record: &TableRecord, has_sink: bool) -> Vec<ChangeLog> {
+pub(crate) fn logs(consumers: &Consumers<'_>, record: &TableRecord, has_sink: bool) -> Vec<CopyFacts> {
     let pipeline = consumers.pipeline;
-    let rows = pipeline.source.connector.rows;
     let Some(repairs) = &consumers.repairs else { return Vec::new() };
 
     let mut logs = Vec::new();
@@ -40,17 +39,16 @@ pub(crate) fn logs(consumers: &Consumers<'_>, record: &TableRecord, has_sink: bo
             continue;
         }
 
-        logs.push(ChangeLog {
+        logs.push(CopyFacts {
             name: pipeline.name().to_owned(),
             application: Some(application.name.clone()),
+            keeps_history: true,
             is_direct: true,
-            is_reloaded_after_gap: rows.snapshots_after_gap && rows.truncates_before_snapshot,
             // If the rows expire while it is stopped, it reports a gap.
             is_writing: true,
             has_gap: !open.is_empty(),
             is_refilling: !refilled.is_empty(),
-            manual_reason: consumers.manual_reason(record),
-            ..ChangeLog::default()
+            ..CopyFacts::default()
         });
     }
     logs

@@ -50,7 +50,7 @@ impl Pipeline {
         let consumers = Consumers::of(self);
         let is_held = |record: &&TableRecord| {
             let facts = consumers.facts(record);
-            !facts.sinks.is_empty() && facts.assess().report.needs_confirmation
+            facts.has_keyed_copy() && facts.assess().report.needs_confirmation
         };
 
         match self.current().find(is_held) {
@@ -75,7 +75,8 @@ impl Pipeline {
             let open = reports.iter().find(|report| report.table == *table && !report.causes.is_empty());
 
             unkeyed.extend(consumers.unkeyed(record).map(|sink| sink.name()).filter(|sink| has_consumed(sink)));
-            for sink in consumers.facts(record).sinks.into_iter().filter(|sink| has_consumed(&sink.name)) {
+            let facts = consumers.facts(record);
+            for sink in facts.keyed().filter(|sink| has_consumed(&sink.name)) {
                 if let Some(open) = open.filter(|_| sink.is_direct) {
                     let causes = open.causes.join("; ");
                     let text = format!(
@@ -84,7 +85,7 @@ impl Pipeline {
                     let gap = Diagnostic::degraded(text).with_table(table).with_topic(&record.topic);
                     gaps.push((sink.name.clone(), gap.with_remedy(resync_remedy("Run", Some(source), table, None))));
                 }
-                keyed.insert(sink.name);
+                keyed.insert(sink.name.clone());
             }
         }
 

@@ -3,7 +3,7 @@
 use crate::{
     command::{Command, CompareRequest, Compared, Response, Ticket},
     pipeline::{Pipeline, Sink},
-    schedule::Check,
+    planning::{Check, Deletes},
     turn::Turn,
 };
 use levada_connector_api::TableCondition;
@@ -62,8 +62,8 @@ pub(crate) struct Scope {
 
 impl Scope {
     pub(crate) fn of_check(check: &Check, tables: Vec<String>) -> Self {
-        let limit = DeleteLimit::new(None, check.has_lost_rows);
-        Self { sink: check.sink.clone(), tables, repairs: check.repairs, limit, is_requested: false }
+        let limit = check.repair.map(Deletes::limit).unwrap_or_default();
+        Self { sink: check.sink.clone(), tables, repairs: check.repair.is_some(), limit, is_requested: false }
     }
 }
 

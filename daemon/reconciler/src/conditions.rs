@@ -1,6 +1,6 @@
 //! Limits an automatic snapshot to the rows that the open changes concern, such as those of an attached partition. Pure.
 
-use crate::{assessment::TableFacts, consumers::Consumers};
+use crate::{consumers::Consumers, planning::TableFacts};
 use levada_table_sync::{TableRecord, change::Certainty, table_pattern};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -29,16 +29,17 @@ pub(crate) fn attach<'a>(consumers: &Consumers<'_>, records: impl Iterator<Item 
 
 /// The condition of the rows that have to be sent, or `None` for all rows.
 fn condition(facts: &TableFacts) -> Option<String> {
-    let TableFacts { record, own, is_mirror, .. } = facts;
+    let TableFacts { record, own, source, .. } = facts;
 
     // The source's review settles nothing while a later change is open, even if a comparison has corrected every log.
-    let corrected = if *is_mirror || !facts.sinks.is_empty() { own.sent } else { facts.settled_in_logs() };
+    let corrected = if source.replaces_copies || facts.has_keyed_copy() { own.sent } else { facts.settled_in_logs() };
     let handled = corrected.max(own.settled).max(own.dismissed);
     let mut conditions = BTreeSet::new();
 
     for change in record.open_changes(own).filter(|change| change.revision > handled) {
         // A mirror's repair corrects a sparse change, and a change log ignores a possible one.
-        let needs_no_rows = if *is_mirror { change.is_sparse } else { change.certainty == Certainty::Possible };
+        let needs_no_rows =
+            if source.replaces_copies { change.is_sparse } else { change.certainty == Certainty::Possible };
         if !needs_no_rows {
             conditions.extend(change.scope.as_ref()?.since(handled)?);
         }
@@ -51,7 +52,7 @@ fn condition(facts: &TableFacts) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ChangeLog;
+    use crate::{CopyFacts, SourceFacts};
     use levada_table_sync::change::ChangeSubject;
     use levada_table_sync::{
         Review,
@@ -76,18 +77,20 @@ mod tests {
     }
 
     fn facts(record: &TableRecord, own: Review, is_mirror: bool) -> TableFacts {
-        TableFacts { record: record.clone(), own, is_mirror, ..TableFacts::default() }
+        let source = SourceFacts { replaces_copies: is_mirror, ..SourceFacts::default() };
+        TableFacts { record: record.clone(), own, source, ..TableFacts::default() }
     }
 
     #[test]
     fn a_change_that_a_comparison_has_corrected_in_all_logs_needs_no_rows() {
-        let log = |revision| ChangeLog { review: Review::settled(revision), ..ChangeLog::default() };
+        let log =
+            |revision| CopyFacts { keeps_history: true, review: Review::settled(revision), ..CopyFacts::default() };
         let mut facts = facts(&record([Change::detached_partition(), attached("a")]), Review::default(), false);
 
-        facts.logs = vec![log(1), log(1)];
+        facts.copies = vec![log(1), log(1)];
         assert_eq!(condition(&facts).unwrap(), "(a)");
 
-        facts.logs = vec![log(1), log(0)];
+        facts.copies = vec![log(1), log(0)];
         assert_eq!(condition(&facts), None);
     }
 

@@ -2,10 +2,9 @@
 
 use crate::{
     application,
-    assessment::{Consent, KeyedSink, Obstacle, TableFacts},
-    change_log::{ChangeLog, ManualReason},
     pipeline::{Halt, MAX_NOTED_TABLES, Pipeline, Role, Sink},
-    refill::LogRepairs,
+    planning::{CopyFacts, NeedsUser, Obstacle, SourceFacts, TableFacts},
+    refill::{LogRepairs, Refill},
 };
 use levada_connector_api::{Remedy, TableCondition};
 use levada_table_sync::{Revision, TableRecord};
@@ -136,122 +135,143 @@ impl<'a> Consumers<'a> {
         consumer.is_some_and(|consumer| consumer.obstacles.get(record.topic.as_str()) == Some(&Obstacle::Stopped))
     }
 
-    /// A table with its reviews and its sinks.
+    /// A table with its reviews and its copies.
     pub(crate) fn facts(&self, record: &TableRecord) -> TableFacts {
-        let mut facts = TableFacts {
-            record: record.clone(),
-            is_mirror: self.pipeline.is_mirror(),
-            own: self.pipeline.own_review(record),
-            ..TableFacts::default()
+        let source = &self.pipeline.source;
+        let rows = source.connector.rows;
+
+        let mut copies: Vec<_> = self.reading(record).filter_map(|consumer| self.copy(consumer, record)).collect();
+        copies.extend(application::logs(self, record, !copies.is_empty()));
+
+        let objection = if self.pipeline.is_mirror() {
+            self.objection_in_mirror(record)
+        } else if copies.iter().any(|copy| copy.keeps_history) {
+            self.objection_to_resend(record).or_else(|| self.has_earlier_gap(record).then_some(NeedsUser::Unconfirmed))
+        } else {
+            self.objection_to_plain_repair(record)
         };
 
         // A repair may be due before the source has stored its first scan that omits those rows (invariant 15).
-        if record.is_read_with_children && self.pipeline.source.has_changes_preset {
-            facts.record.inherited_at = Some(Revision::MAX);
-        }
+        let has_children = record.is_read_with_children && source.has_changes_preset;
+        let inherited_at = if has_children { Some(Revision::MAX) } else { record.inherited_at };
 
-        for consumer in self.reading(record) {
-            match consumer.sink.role {
-                Role::Keyed => facts.sinks.push(self.keyed(consumer, record)),
-                Role::ChangeLog => facts.logs.push(self.log(consumer, record)),
-                Role::Other | Role::Unknown => {}
-            }
+        TableFacts {
+            record: TableRecord { inherited_at, ..record.clone() },
+            source: SourceFacts {
+                replaces_copies: self.pipeline.is_mirror(),
+                truncates_first: rows.truncates_before_snapshot,
+                resends_after_gap: rows.snapshots_after_gap && rows.truncates_before_snapshot,
+                gap: source.gap,
+            },
+            own: self.pipeline.own_review(record),
+            copies,
+            objection,
+            keeps_removed_rows: self.keeps_removed_rows(record),
         }
-
-        let has_sink = !facts.logs.is_empty() || !facts.sinks.is_empty();
-        facts.logs.extend(application::logs(self, record, has_sink));
-
-        if !facts.sinks.is_empty() && facts.logs.is_empty() {
-            let consent = self.consent(record);
-            for sink in &mut facts.sinks {
-                sink.consent.clone_from(&consent);
-            }
-        }
-        facts
     }
 
-    fn keyed(&self, Consumer { sink, obstacles, .. }: &Consumer<'_>, record: &TableRecord) -> KeyedSink {
-        KeyedSink {
+    /// `None` if the sink keeps neither the table's rows nor its history.
+    fn copy(&self, Consumer { sink, obstacles, .. }: &Consumer<'_>, record: &TableRecord) -> Option<CopyFacts> {
+        let obstacle = obstacles.get(record.topic.as_str()).copied();
+        let common = CopyFacts {
             name: sink.name().to_owned(),
-            is_direct: !self.pipeline.is_routed(record),
             compares: sink.compares,
-            fills_constants: sink.connector.rows.fills_constants,
+            is_writing: sink.connector.is_working && obstacle.is_none(),
+            obstacle,
             review: sink.connector.review(&self.pipeline.review_name(record)),
-            gap_end_offset: sink.gaps.end_offsets.get(&record.topic).copied(),
-            obstacle: obstacles.get(record.topic.as_str()).copied(),
-            consent: Consent::Nothing,
+            ..CopyFacts::default()
+        };
+
+        match sink.role {
+            Role::Keyed => Some(CopyFacts {
+                is_direct: !self.pipeline.is_routed(record),
+                fills_constants: sink.connector.rows.fills_constants,
+                gap_end_offset: sink.gaps.end_offsets.get(&record.topic).copied(),
+                ..common
+            }),
+            Role::ChangeLog => {
+                let gaps = self.open_gaps(sink, record);
+                Some(CopyFacts {
+                    keeps_history: true,
+                    is_direct: self.pipeline.topics(record).iter().all(|topic| sink.subscription.contains(topic)),
+                    has_gap: !gaps.is_empty(),
+                    was_empty: gaps.iter().all(|id| sink.gaps.empty_starts.contains_key(*id)),
+                    is_refilling: self.refills(sink).any(|refill| refill.tables.contains_key(&record.table)),
+                    ..common
+                })
+            }
+            Role::Other | Role::Unknown => None,
         }
     }
 
-    /// What a repair of a table's keyed copies may send, if their source is no mirror (invariant 15).
-    pub(crate) fn consent(&self, record: &TableRecord) -> Consent {
+    fn refills(&self, log: &Sink) -> impl Iterator<Item = &Refill> {
+        self.repairs.iter().flat_map(|repairs| &repairs.refills).filter(move |refill| refill.sink == log.name())
+    }
+
+    /// The ids of a change log's gaps in a table, unless rows have been requested for them.
+    fn open_gaps<'s>(&self, log: &'s Sink, record: &TableRecord) -> Vec<&'s String> {
+        let gaps = log.gaps.refillable.iter().filter(|(_, topic)| **topic == record.topic).map(|(id, _)| id);
+        gaps.filter(|id| !self.refills(log).any(|refill| refill.gaps.contains_key(*id))).collect()
+    }
+
+    /// Whether a change log has a gap from before the worker repaired any.
+    fn has_earlier_gap(&self, record: &TableRecord) -> bool {
+        let Some(repairs) = &self.repairs else { return false };
+
+        self.logs(record).flat_map(|log| self.open_gaps(log, record)).any(|id| repairs.earlier_gaps.contains(id))
+    }
+
+    /// Whether a connector is configured to keep the rows that a table has lost.
+    pub(crate) fn keeps_removed_rows(&self, record: &TableRecord) -> bool {
+        let mut connectors = self.sinks(record).map(|sink| &sink.connector).chain([&self.pipeline.source.connector]);
+        connectors.any(|connector| connector.rows.skips_deletes || connector.ignores_truncations)
+    }
+
+    /// Why the worker must not repair a table's plain copies (invariant 15).
+    pub(crate) fn objection_to_plain_repair(&self, record: &TableRecord) -> Option<NeedsUser> {
         let source = &self.pipeline.source.connector;
         let is_whole_table = record.has_key && !record.is_gone && !source.rows.skips_rows;
-        if source.is_mirror || !is_whole_table || self.pipeline.is_routed(record) {
-            return Consent::Nothing;
-        }
-        if self.sinks(record).any(|sink| sink.role != Role::Keyed || !sink.compares) {
-            return Consent::Nothing;
+        let is_keyed_everywhere = self.sinks(record).all(|sink| sink.role == Role::Keyed && sink.compares);
+        if source.is_mirror || !is_whole_table || !is_keyed_everywhere || self.pipeline.is_routed(record) {
+            return Some(NeedsUser::NotKeyed);
         }
 
-        if let Some(reason) = self.unknown_group(record, |group| self.sinks(record).any(|sink| sink.group == group)) {
-            return Consent::OtherReader(reason);
-        }
-
-        let mut connectors = self.sinks(record).map(|sink| &sink.connector).chain([source]);
-        if connectors.any(|connector| connector.rows.skips_deletes || connector.ignores_truncations) {
-            Consent::Writes
-        } else {
-            Consent::WritesAndDeletes
-        }
+        self.unknown_group(record, |group| self.sinks(record).any(|sink| sink.group == group))
     }
 
-    fn log(&self, Consumer { sink, obstacles, .. }: &Consumer<'_>, record: &TableRecord) -> ChangeLog {
-        let rows = self.pipeline.source.connector.rows;
-        let refills =
-            || self.repairs.iter().flat_map(|repairs| &repairs.refills).filter(|refill| refill.sink == sink.name());
-
-        let gaps = sink.gaps.refillable.iter().filter(|(_, topic)| **topic == record.topic).map(|(id, _)| id);
-        let gaps: Vec<_> = gaps.filter(|id| !refills().any(|refill| refill.gaps.contains_key(*id))).collect();
-        let has_earlier_gap =
-            self.repairs.as_ref().is_some_and(|repairs| gaps.iter().any(|id| repairs.earlier_gaps.contains(*id)));
-
-        ChangeLog {
-            name: sink.name().to_owned(),
-            application: None,
-            is_direct: self.pipeline.topics(record).iter().all(|topic| sink.subscription.contains(topic)),
-            is_reloaded_after_gap: rows.snapshots_after_gap && rows.truncates_before_snapshot,
-            is_writing: sink.connector.is_working && !obstacles.contains_key(record.topic.as_str()),
-            compares: sink.compares,
-            has_gap: !gaps.is_empty(),
-            was_empty: gaps.iter().all(|id| sink.gaps.empty_starts.contains_key(*id)),
-            is_refilling: refills().any(|refill| refill.tables.contains_key(&record.table)),
-            review: sink.connector.review(&self.pipeline.review_name(record)),
-            manual_reason: self.manual_reason(record).or(has_earlier_gap.then_some(ManualReason::Unconfirmed)),
+    /// Why the audit must not repair a mirror's table: only sinks that allow that may read it (invariant 15).
+    fn objection_in_mirror(&self, record: &TableRecord) -> Option<NeedsUser> {
+        if let Some(sink) = self.sinks(record).find(|sink| !sink.connector.is_mirror || sink.forbids_repairs) {
+            return Some(NeedsUser::ManualSink(sink.name().to_owned()));
         }
+
+        let ReaderListing::Found(readers) = &self.readers else { return Some(NeedsUser::UnknownConsumers) };
+        let mut groups = readers.get(&record.topic).into_iter().flatten();
+        let other = groups.find(|group| self.sinks(record).all(|sink| sink.group != **group))?;
+        Some(NeedsUser::ConsumerGroup(other.clone()))
     }
 
-    /// Why the worker must not have a table's rows sent to its consumers (invariant 15).
-    pub(crate) fn manual_reason(&self, record: &TableRecord) -> Option<ManualReason> {
+    /// Why the worker must not have a table's rows sent to its change logs (invariant 15).
+    pub(crate) fn objection_to_resend(&self, record: &TableRecord) -> Option<NeedsUser> {
         self.objecting_sink(record)
-            .or_else(|| self.pipeline.is_routed(record).then_some(ManualReason::Routed))
-            .or_else(|| self.why_ineffective(record).map(ManualReason::Ineffective))
+            .or_else(|| self.pipeline.is_routed(record).then_some(NeedsUser::Routed))
+            .or_else(|| self.why_ineffective(record))
             .or_else(|| self.other_reader(record))
     }
 
-    /// The consumer of a table that does not allow automatic repairs, if there is one.
-    pub(crate) fn objection(&self, record: &TableRecord) -> Option<ManualReason> {
+    /// The consumer of a table that does not allow automatic repairs of change logs, if there is one.
+    pub(crate) fn objection(&self, record: &TableRecord) -> Option<NeedsUser> {
         self.objecting_sink(record).or_else(|| self.other_reader(record))
     }
 
-    fn objecting_sink(&self, record: &TableRecord) -> Option<ManualReason> {
+    fn objecting_sink(&self, record: &TableRecord) -> Option<NeedsUser> {
         let sink = self.sinks(record).find(|sink| !sink.accepts_refills())?;
         let name = sink.name().to_owned();
 
-        Some(if sink.is_change_log() { ManualReason::ManualLog(name) } else { ManualReason::Sink(name) })
+        Some(if sink.is_change_log() { NeedsUser::ManualSink(name) } else { NeedsUser::Sink(name) })
     }
 
-    fn other_reader(&self, record: &TableRecord) -> Option<ManualReason> {
+    fn other_reader(&self, record: &TableRecord) -> Option<NeedsUser> {
         if let Some(reason) = application::objection(self.pipeline, record) {
             return Some(reason);
         }
@@ -263,27 +283,18 @@ impl<'a> Consumers<'a> {
     }
 
     /// The objection of a consumer group that has read the table, unless it `is_known`.
-    fn unknown_group(&self, record: &TableRecord, is_known: impl Fn(&str) -> bool) -> Option<ManualReason> {
+    fn unknown_group(&self, record: &TableRecord, is_known: impl Fn(&str) -> bool) -> Option<NeedsUser> {
         match &self.readers {
             ReaderListing::NotRequested => None,
-            ReaderListing::Failed => Some(ManualReason::UnknownConsumers),
+            ReaderListing::Failed => Some(NeedsUser::UnknownConsumers),
             ReaderListing::Found(readers) => {
                 let topics = self.pipeline.topics(record);
 
                 let other =
                     topics.iter().filter_map(|topic| readers.get(topic)).flatten().find(|one| !is_known(one))?;
-                Some(ManualReason::ConsumerGroup(other.clone()))
+                Some(NeedsUser::ConsumerGroup(other.clone()))
             }
         }
-    }
-
-    /// Whether only sinks that allow an audit's repair read a mirror's table (invariant 15).
-    pub(crate) fn allow_mirror_repair(&self, record: &TableRecord) -> bool {
-        let ReaderListing::Found(readers) = &self.readers else { return false };
-        let mut groups = readers.get(&record.topic).into_iter().flatten();
-
-        self.sinks(record).all(|sink| sink.connector.is_mirror && !sink.forbids_repairs)
-            && groups.all(|group| self.sinks(record).any(|sink| sink.group == *group))
     }
 
     /// Identifies the last gap in the source's stream. One scan has recorded it for all tables.
@@ -303,7 +314,7 @@ impl<'a> Consumers<'a> {
 
     fn why_unrepairable(&self, log: &Sink, record: &TableRecord) -> Option<String> {
         if let Some(reason) = self.why_ineffective(record) {
-            return Some(reason);
+            return Some(reason.to_string());
         }
 
         if self.has_stopped(log.name(), record) || log.connector.halt == Some(Halt::Failed) {
@@ -314,20 +325,14 @@ impl<'a> Consumers<'a> {
     }
 
     /// Why the table's rows would correct none of its change logs.
-    pub(crate) fn why_ineffective(&self, record: &TableRecord) -> Option<String> {
+    pub(crate) fn why_ineffective(&self, record: &TableRecord) -> Option<NeedsUser> {
         if !self.pipeline.source.connector.rows.truncates_before_snapshot {
-            let settings = [("snapshot.new.tables", "reload"), ("skipped.operations", "none")];
-            let remedy = Remedy::set("run", self.pipeline.name(), &settings);
-            return Some(format!(
-                "its target keeps the old rows, because the source sends no truncation first; {remedy}"
-            ));
+            return Some(NeedsUser::NoTruncation(self.pipeline.name().to_owned()));
         }
 
         let tables = self.tables_by_topic().get(record.topic.as_str())?;
         let other = tables.iter().map(|other| &other.table).find(|other| **other != record.table)?;
-        Some(format!(
-            "table {other} has the same topic; rename one of them or add it to table.exclude.list, and resynchronize again"
-        ))
+        Some(NeedsUser::SharedTopic(other.clone()))
     }
 
     /// The present state of a table, unless it is gone.

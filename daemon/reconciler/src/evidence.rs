@@ -4,9 +4,8 @@
 //! Any worker can add [`of_stored_table`], which is all that a pipeline without a preset has.
 
 use crate::{
-    assessment::{KeyedSink, TableFacts},
-    change_log::ChangeLog,
     pipeline::{Pipeline, Sink},
+    planning::{CopyFacts, TableFacts},
     report::{Report, Subject},
     standing::Reason,
     table_index::TableIndex,
@@ -21,9 +20,9 @@ fn present<const N: usize>(reasons: [(Reason, bool); N]) -> BTreeSet<Reason> {
 }
 
 /// What the source's offsets and the reviews say about a mirror's copy.
-pub(crate) fn of_mirror(facts: &TableFacts, sink: &KeyedSink) -> BTreeSet<Reason> {
+pub(crate) fn of_mirror(facts: &TableFacts, sink: &CopyFacts) -> BTreeSet<Reason> {
     // A reload removes the changes whose comparison has found a difference.
-    let differs = facts.differs(sink) && facts.pending(sink).next().is_some();
+    let differs = facts.differs(sink) && facts.missing_from(sink).next().is_some();
 
     present([
         (Reason::Outdated, differs || sink.gap_end_offset.is_some()),
@@ -32,7 +31,7 @@ pub(crate) fn of_mirror(facts: &TableFacts, sink: &KeyedSink) -> BTreeSet<Reason
 }
 
 /// The same for a table in a change log.
-pub(crate) fn of_log(facts: &TableFacts, log: &ChangeLog, unread: &UnreadTables) -> BTreeSet<Reason> {
+pub(crate) fn of_log(facts: &TableFacts, log: &CopyFacts, unread: &UnreadTables) -> BTreeSet<Reason> {
     let is_unread = matches!(unread, UnreadTables::Named(names) if names.contains(&facts.record.table));
 
     present([

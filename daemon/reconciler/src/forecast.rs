@@ -1,13 +1,13 @@
-//! Says what a new change log causes if its topics have lost their first records. It asks the [`LogPlan`] that decides
+//! Says what a new change log causes if its topics have lost their first records. It asks the planner that decides
 //! later, so that the two agree.
 
 use crate::{
     consumers::{Consumers, ReaderListing, Readers},
-    log_plan::LogPlan,
     pipeline::{Pipeline, Sink},
+    planning::{Repair, Trigger, plan},
 };
 use levada_connector_api::Diagnostic;
-use levada_table_sync::{change::LogRepair, kinds::LATE_SINK};
+use levada_table_sync::kinds::LATE_SINK;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -32,37 +32,43 @@ struct Affected<'a> {
     sinks: BTreeSet<&'a str>,
 }
 
-impl Pipeline {
-    /// The findings of a `sink` that is about to be created, and that begins late in the `trimmed` topics. `readers` is
-    /// `None` if the consumer groups could not be listed.
-    pub fn forecast(mut self, mut sink: Sink, trimmed: &BTreeSet<String>, readers: Option<Readers>) -> Vec<Diagnostic> {
-        if self.is_mirror() || !sink.is_change_log() {
-            return Vec::new();
-        }
-
-        let name = sink.name().to_owned();
-        sink.connector.is_working = true;
-        sink.gaps.refillable = trimmed.iter().map(|topic| (topic.clone(), topic.clone())).collect();
-        sink.gaps.empty_starts = trimmed.iter().map(|topic| (topic.clone(), 0)).collect();
-        self.sinks.push(sink);
-
-        let listing = readers.map_or(ReaderListing::Failed, |readers| ReaderListing::Found(Arc::new(readers)));
-        let consumers = Consumers::of(&self).with_readers(listing);
-
-        let mut courses = BTreeMap::<_, Affected<'_>>::new();
-        for record in self.captured().filter(|record| self.topics(record).iter().any(|topic| trimmed.contains(topic))) {
-            let course = match LogPlan::of(&consumers.facts(record)) {
-                Ok(plan) if plan.repair == LogRepair::Reload => Course::Truncation,
-                Ok(_) => Course::Rows,
-                Err(reason) => Course::Manual(reason.to_string()),
-            };
-
-            let affected = courses.entry(course).or_default();
-            affected.tables.insert(&record.table);
-            affected.sinks.extend(consumers.sinks(record).map(Sink::name).filter(|other| *other != name));
-        }
-        courses.iter().map(|(course, affected)| finding(self.name(), course, affected)).collect()
+/// The findings of a `sink` that is about to be created, and that begins late in the `trimmed` topics. `readers` is
+/// `None` if the consumer groups could not be listed.
+pub fn forecast(
+    mut pipeline: Pipeline,
+    mut sink: Sink,
+    trimmed: &BTreeSet<String>,
+    readers: Option<Readers>,
+) -> Vec<Diagnostic> {
+    if pipeline.is_mirror() || !sink.is_change_log() {
+        return Vec::new();
     }
+
+    let name = sink.name().to_owned();
+    sink.connector.is_working = true;
+    sink.gaps.refillable = trimmed.iter().map(|topic| (topic.clone(), topic.clone())).collect();
+    sink.gaps.empty_starts = trimmed.iter().map(|topic| (topic.clone(), 0)).collect();
+    pipeline.sinks.push(sink);
+
+    let listing = readers.map_or(ReaderListing::Failed, |readers| ReaderListing::Found(Arc::new(readers)));
+    let consumers = Consumers::of(&pipeline).with_readers(listing);
+
+    let mut courses = BTreeMap::<_, Affected<'_>>::new();
+    for record in
+        pipeline.captured().filter(|record| pipeline.topics(record).iter().any(|topic| trimmed.contains(topic)))
+    {
+        let facts = consumers.facts(record);
+        let course = match plan(&facts, Trigger::Change) {
+            Ok(Repair::Truncate) => Course::Truncation,
+            Ok(_) => Course::Rows,
+            Err(reason) => Course::Manual(reason.to_string()),
+        };
+
+        let affected = courses.entry(course).or_default();
+        affected.tables.insert(&record.table);
+        affected.sinks.extend(consumers.sinks(record).map(Sink::name).filter(|other| *other != name));
+    }
+    courses.iter().map(|(course, affected)| finding(pipeline.name(), course, affected)).collect()
 }
 
 fn finding(source: &str, course: &Course, affected: &Affected<'_>) -> Diagnostic {

@@ -12,10 +12,9 @@
 //! apart from its first read.
 
 use crate::{
-    assessment::{KeyedSink, TableFacts},
-    change_log::ChangeLog,
     moment::Floors,
     open_refills::OpenRefills,
+    planning::{CopyFacts, TableFacts},
     standing::{Reason, TableStanding},
     wall_clock::WallClock,
 };
@@ -148,7 +147,7 @@ pub struct CopySample {
 
 impl CopySample {
     /// The copy of a table in one of its sinks, without its reasons.
-    pub(crate) fn of_mirror(facts: &TableFacts, sink: &KeyedSink, topics: Vec<String>) -> Self {
+    pub(crate) fn of_mirror(facts: &TableFacts, sink: &CopyFacts, topics: Vec<String>) -> Self {
         Self {
             table: facts.record.table.clone(),
             topics,
@@ -158,13 +157,13 @@ impl CopySample {
             revision: facts.record.revision.saturating_add(facts.record.has_deferred_change.into()),
             settled: facts.settled_revision(sink),
             sent: facts.own.sent,
-            cause: facts.pending(sink).next().map(|change| change.text.clone()),
+            cause: facts.missing_from(sink).next().map(|change| change.text.clone()),
             ..Self::default()
         }
     }
 
     /// A table in one of its change logs, without its reasons. Nothing settles a change there, so it has no revisions.
-    pub(crate) fn of_log(facts: &TableFacts, log: &ChangeLog, topics: Vec<String>, unread: &UnreadTables) -> Self {
+    pub(crate) fn of_log(facts: &TableFacts, log: &CopyFacts, topics: Vec<String>, unread: &UnreadTables) -> Self {
         let is_incomplete = facts.is_incomplete(log);
         let may_be_unread = unread.may_contain(&facts.record.table);
 
@@ -470,8 +469,8 @@ mod tests {
         let partition = serde_json::json!({ "server": "p", "levada_table": "t" });
         let record = TableRecord::parse(partition.as_object().unwrap(), &offset).unwrap();
         let review = Review::settled(record.revision);
-        let sink = KeyedSink { name: "s".to_owned(), is_direct: true, compares: true, review, ..KeyedSink::default() };
-        let facts = TableFacts { record, is_mirror: true, own: Review::default(), sinks: Vec::new(), logs: Vec::new() };
+        let sink = CopyFacts { name: "s".to_owned(), is_direct: true, compares: true, review, ..CopyFacts::default() };
+        let facts = TableFacts { record, ..TableFacts::default() };
         CopySample::of_mirror(&facts, &sink, vec!["t".to_owned()])
     }
 

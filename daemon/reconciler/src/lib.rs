@@ -9,7 +9,8 @@
 //! | `Review` | Up to which `Revision` they were sent again, compared or dismissed |
 //! | [`TableFacts`] | Both, for one table and its sinks. They yield its [`ChangedTable`] report and its next [`Step`]s. |
 //! | [`ResyncRequest`], [`RunReport`] | A user's resynchronization, and the progress of any |
-//! | [`ChangeLog`], [`Refill`] | A sink with `preset=changes`, and the rows that are on their way to it again |
+//! | [`NeedsUser`], [`Deletes`] | Why a user has to decide on a repair, and what one may delete. Begin at `planning/planner.rs`. |
+//! | [`Refill`] | The rows that are on their way to a change log again |
 //! | [`Report`], [`TableIndex`] | Something that is wrong with a connector, and which tables that concerns |
 //! | [`TableStanding`] | Whether a table flows, whether it is right and complete, and why not. Begin at `standing/mod.rs`. |
 //! | [`Audits`], [`Budget`] | The comparisons that run without a cause. Begin at `audit/mod.rs`. |
@@ -22,10 +23,10 @@
 //! A migration fills a new column in every row of `orders`, and the database logs no row for that.
 //! 1. The source's next scan of the catalog finds the column (`diff.rs` in `levada-table-sync`). It stores a `Change` with
 //!    a new revision in the table's `TableRecord`.
-//! 2. `survey` visits each table with a change that no `Review` has settled. `assessment` decides what the change means
-//!    for the sinks that keep rows by key, and `change_log` for those that keep every event.
+//! 2. `survey` visits each table with a change that no `Review` has settled. `planning` finds the copies that are out of
+//!    date, and chooses their repair, or the reason why a user has to decide.
 //! 3. The result is the table's [`ChangedTable`] report, which degrades the sinks whose copies are out of date, and its
-//!    next [`Step`]s. For a change log, `log_plan` chooses the step, or the reason why a user has to decide.
+//!    next [`Step`]s.
 //! 4. `schedule` and `machine` turn the steps into commands. `run` follows the rows that the source sends again, and
 //!    `comparison` follows a comparison.
 //! 5. The outcome is stored as a `Review` that settles the revision. The next step finds no open change, so the report
@@ -46,24 +47,20 @@
 
 mod absence;
 mod application;
-mod assessment;
 mod audit;
 mod audit_state;
 mod cause;
-mod change_log;
 mod changed_table;
 mod closing;
 mod command;
 mod comparison;
 mod conditions;
 mod consumers;
+mod doubt_signals;
 mod dropped;
 mod evidence;
 mod forecast;
 mod freshness;
-mod hazard;
-mod key_repair;
-mod log_plan;
 mod machine;
 mod moment;
 mod new_target;
@@ -71,12 +68,12 @@ mod open_refills;
 mod periods;
 mod pipeline;
 mod plan;
+mod planning;
 mod query;
 mod refill;
 mod refilling;
 mod rejection;
 mod report;
-mod restore;
 mod resumption;
 mod run;
 mod sampling;
@@ -91,19 +88,17 @@ mod tests;
 mod turn;
 mod wall_clock;
 
-pub use assessment::{Assessment, Consent, KeyedSink, Obstacle, TableFacts};
 pub use audit_state::{
     AuditOrder, AuditResult, AuditTask, Audits, Budget, Differences, Finding, ListedTable, RowsFinding, TableAudit,
 };
 pub use cause::{Cause, CauseKind};
-pub use change_log::{ChangeLog, ManualReason, repair_with_limit};
 pub use changed_table::{ChangedTable, OutdatedCopy};
 pub use closing::Dismissal;
 pub use command::{Command, CompareRequest, Compared, Publication, ReceiptRead, Response, Ticket};
 pub use comparison::Baseline;
 pub use consumers::Readers;
+pub use forecast::forecast;
 pub use freshness::{CopyFreshness, CopySample, Freshness, Sample, SinkPosition, Stage};
-pub use hazard::Hazard;
 pub use machine::Reconciler;
 pub use moment::{MomentError, MomentTable, Roster, SinkMoment, TopicState};
 pub use periods::{CompletePeriods, CompleteTimes, Proof, Sighting, TablePeriods, UnknownTime, rfc_3339};
@@ -112,12 +107,16 @@ pub use pipeline::{
     Source, Subscription,
 };
 pub use plan::{ResyncRequest, ResyncSink, ResyncTable, RunPhase, RunReport, StoppedRepair};
+pub use planning::{
+    AUTOMATIC_RESYNC_KEY, Assessment, Check, CopyFacts, Deletes, NeedsUser, Obstacle, SourceFacts, Step, TableFacts,
+    TruncationReason, repair_with_limit,
+};
 pub use query::{Extent, FileFormat, FolderFormat, LogFolder, LogQuery, Past, Query};
 pub use refill::{LogRepairs, Refill, RefillStage, RefilledTable};
 pub use rejection::{Interruption, InvalidRequest, Rejection};
 pub use report::{Report, Subject};
 pub use sampling::{Samples, mirror_copy};
-pub use schedule::{Batch, Check, Schedule, Step};
+pub use schedule::{Batch, Schedule};
 pub use signal::{Receipt, ResyncSignal};
 pub use standing::{Content, Flow, Reason, TableStanding, condition, is_loss};
 pub use status::{LastEqual, SinkFacts, TableStatus};

@@ -2,24 +2,24 @@
 
 use crate::{
     absence::Absences,
-    assessment::Consent,
     audit::{Auditor, Circumstances},
     changed_table::ChangedTable,
     command::{Command, Response, Ticket},
     comparison::{Comparison, Scope},
     consumers::{Consumers, ReaderListing},
+    doubt_signals::DoubtSignals,
     pipeline::Pipeline,
     plan::{Plan, ResyncRequest, RunPhase, RunReport},
+    planning::{Check, Deletes},
     refilling::Refilling,
     rejection::{Interruption, MAX_RUNS, Rejection},
-    restore::DoubtSignals,
     resumption,
     run::Run,
-    schedule::{Batch, Check, Schedule},
+    schedule::{Batch, Schedule},
     survey::{News, Survey},
     turn::Turn,
 };
-use levada_table_sync::{Resumption, TableRecord, change::LogRepair, target::DeleteLimit};
+use levada_table_sync::{Resumption, TableRecord, change::LogRepair};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The longest pause between two steps of a source.
@@ -217,31 +217,35 @@ impl Reconciler {
             return;
         }
 
-        let Some(Check { sink, repairs, has_lost_rows }) = &running.batch.check else { return };
+        let Some(Check { sink, repair }) = &running.batch.check else { return };
         let tables = running.batch.tables();
 
         // A repair yields to a user who resynchronizes the source, or has to confirm one of its tables.
         let is_held = reports.iter().any(|report| report.needs_confirmation && tables.contains(&report.table));
-        let must_yield = *repairs && (is_resync_requested || is_held);
+        let must_yield = repair.is_some() && (is_resync_requested || is_held);
 
         let records = || pipeline.records.iter().filter(|record| tables.contains(&record.table));
         let is_blocked =
             turn.now < running.started + SHORT_CHECK && records().any(|one| turn.consumers.has_stopped(sink, one));
 
         let captured = || pipeline.captured().filter(|record| tables.contains(&record.table));
-        let has_consent = |record: &TableRecord| match turn.consumers.consent(record) {
-            Consent::Nothing | Consent::OtherReader(_) => false,
-            Consent::Writes => !has_lost_rows,
-            Consent::WritesAndDeletes => true,
+        let has_consent = |record: &TableRecord| {
+            let deletes_kept_rows = *repair == Some(Deletes::Any) && turn.consumers.keeps_removed_rows(record);
+            turn.consumers.objection_to_plain_repair(record).is_none() && !deletes_kept_rows
         };
 
         let is_doubted = |record: &TableRecord| {
-            record.doubts().is_open() && turn.consumers.facts(record).doubted_sinks().contains(&sink.as_str())
+            if !record.doubts().is_open() {
+                return false;
+            }
+
+            let facts = turn.consumers.facts(record);
+            facts.copies.iter().any(|copy| copy.name == *sink && facts.is_unproven_since_restore(copy))
         };
 
         // A consumer may have changed its mind, and the source may have reached another server (invariant 15).
         let is_forbidden = pipeline.source.gap.is_some()
-            || (*repairs && captured().any(is_doubted))
+            || (repair.is_some() && captured().any(is_doubted))
             || (running.batch.repairs_plain_copies() && !captured().all(has_consent))
             || (running.batch.log_repair().is_some() && records().any(|one| turn.consumers.objection(one).is_some()));
 
@@ -291,20 +295,14 @@ impl Reconciler {
 
     fn start_check(&mut self, turn: &mut Turn<'_>, batch: Batch, check: &Check) {
         let tables = Vec::from_iter(batch.tables());
-        let action = if check.repairs {
+        let action = if check.repair.is_some() {
             "repairing the copies of changed tables"
         } else {
             "comparing changed tables with their copies"
         };
         turn.announce("verification", format!("{action} in sink {}: {}", check.sink, tables.join(", ")));
 
-        let mut scope = Scope::of_check(check, tables);
-        if batch.repairs_plain_copies() && !check.has_lost_rows {
-            // Its user may be keeping rows on purpose, such as those of a dropped partition.
-            scope.limit = DeleteLimit::Rows(0);
-        }
-
-        let comparison = Comparison::start(turn, &scope);
+        let comparison = Comparison::start(turn, &Scope::of_check(check, tables));
         self.check = Some(RunningCheck { batch, comparison, started: turn.now });
     }
 

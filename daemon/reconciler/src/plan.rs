@@ -1,13 +1,10 @@
 //! Accepts or rejects a user's request for a resynchronization, and plans its repairs.
 
 use crate::{
-    assessment::TableFacts,
-    change_log::ManualReason,
     comparison::Scope,
     consumers::Consumers,
-    hazard::{self, Hazard},
-    log_plan::LogPlan,
     pipeline::Pipeline,
+    planning::{self, NeedsUser, TableFacts, Trigger},
     rejection::{Interruption, InvalidRequest, KEYLESS},
     schedule::Batch,
     survey::Survey,
@@ -35,7 +32,7 @@ pub struct ResyncRequest {
     pub max_deletes: Option<u64>,
     /// Whether only the plan is returned.
     pub dry_run: bool,
-    /// Whether it accepts no [`Hazard`], and no truncation beyond its limit on deletes. A dry run only names these.
+    /// Whether it accepts no [hazard](ResyncTable::hazard), and no truncation beyond its limit on deletes. A dry run only names these.
     /// Earlier releases reject this member.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cautious: bool,
@@ -96,7 +93,7 @@ pub struct ResyncTable {
     /// Set if only the limit on deletes has stopped the repair of its change logs, so that they need no truncation.
     pub stopped_repair: Option<StoppedRepair>,
     /// What only a person should accept.
-    pub hazard: Option<Hazard>,
+    pub hazard: Option<NeedsUser>,
     /// The topics that may receive its rows.
     pub topics: Vec<String>,
     /// Why the source could not read it.
@@ -116,8 +113,8 @@ pub struct StoppedRepair {
 
 impl StoppedRepair {
     fn of(facts: &TableFacts) -> Option<Self> {
-        match LogPlan::of(facts) {
-            Err(ManualReason::TooManyDeletes { sink, rows }) => Some(Self { sink, extra_rows: rows }),
+        match planning::plan(facts, Trigger::Change) {
+            Err(NeedsUser::TooManyDeletes { sink, rows }) => Some(Self { sink, extra_rows: rows }),
             _ => None,
         }
     }
@@ -191,13 +188,13 @@ impl Plan {
     ) -> Result<(), InvalidRequest> {
         let pipeline = consumers.pipeline;
         let facts = consumers.facts(record);
-        let has_lost_rows = facts.has_lost_rows();
-        let hazard = Hazard::of(pipeline, &facts);
-        let limits_logs = hazard::limits_logs(pipeline, &facts);
+        let has_lost_rows = planning::request_deletes_any(&facts);
+        let hazard = planning::plan(&facts, Trigger::Request).err();
+        let limits_logs = planning::limits_logs(&facts);
         let stopped_repair = StoppedRepair::of(&facts);
 
-        let truncates = facts.is_mirror || pipeline.source.connector.rows.truncates_before_snapshot;
-        if record.is_keyless && !truncates && facts.logs.is_empty() {
+        let truncates = facts.source.replaces_copies || facts.source.truncates_first;
+        if record.is_keyless && !truncates && !facts.has_log() {
             let table = record.table.clone();
             self.irreplaceable.push(table.clone());
             self.records.push(record.clone());
@@ -208,24 +205,24 @@ impl Plan {
         // One limit holds for the plan, the reload and the repairs (invariant 15).
         let limit = DeleteLimit::new(max_deletes, has_lost_rows);
         self.confirmation.get_or_insert_default().0.insert(record.table.clone(), limit);
-        for sink in &facts.sinks {
+        for sink in facts.keyed() {
             check_enforceable(pipeline, record, &sink.name, limit)?;
             self.add_repair(&record.table, &sink.name, sink.is_direct, limit);
         }
 
         let unrepairable = consumers.unrepairable_logs(record);
         let mut reloaded_sinks: Vec<_> =
-            facts.logs.into_iter().filter(|log| log.application.is_none()).map(|log| log.name).collect();
-        reloaded_sinks.retain(|log| !facts.is_mirror && unrepairable.iter().all(|(sink, _)| sink != log));
+            facts.logs().filter(|log| log.application.is_none()).map(|log| log.name.clone()).collect();
+        reloaded_sinks.retain(|log| !pipeline.is_mirror() && unrepairable.iter().all(|(sink, _)| sink != log));
 
         // Beside a keyed copy, the limit is that copy's, and its report has printed it.
-        let is_ignored = facts.sinks.is_empty() && limit != DeleteLimit::UNLIMITED;
+        let is_ignored = !facts.has_keyed_copy() && limit != DeleteLimit::UNLIMITED;
         if let Some((rows, log)) = max_deletes.zip(reloaded_sinks.first()).filter(|_| is_ignored) {
             let source = pipeline.name().to_owned();
             return Err(InvalidRequest::TruncatesLog(source, record.table.clone(), log.clone(), rows));
         }
 
-        let keyed = facts.sinks.iter().map(|sink| sink.name.clone());
+        let keyed = facts.keyed().map(|sink| sink.name.clone());
         let mut emptied_sinks: Vec<_> = keyed.filter(|sink| is_truncated(pipeline, record, sink)).collect();
         let empties_copy = !emptied_sinks.is_empty() && !has_lost_rows;
         emptied_sinks.extend(reloaded_sinks.iter().cloned());
@@ -235,11 +232,7 @@ impl Plan {
         self.tables.push(ResyncTable {
             table: record.table.clone(),
             has_lost_rows,
-            sinks: facts
-                .sinks
-                .into_iter()
-                .map(|sink| ResyncSink { sink: sink.name, ..ResyncSink::default() })
-                .collect(),
+            sinks: facts.keyed().map(|sink| ResyncSink { sink: sink.name.clone(), ..ResyncSink::default() }).collect(),
             other_sinks: consumers.unkeyed(record).map(|sink| sink.name().to_owned()).collect(),
             hides_archive: record.has_archive && pipeline.source.connector.rows.truncates_before_snapshot,
             reloaded_sinks,
@@ -277,7 +270,7 @@ fn is_truncated(pipeline: &Pipeline, record: &TableRecord, sink: &str) -> bool {
 
 /// The state may have changed since the client's dry run.
 fn check_cautious(table: &ResyncTable, max_deletes: Option<u64>) -> Result<(), InvalidRequest> {
-    if let Some(hazard) = table.hazard {
+    if let Some(hazard) = table.hazard.clone() {
         return Err(InvalidRequest::Hazardous(table.table.clone(), hazard));
     }
     if table.needs_no_limit && max_deletes != Some(u64::MAX) {
@@ -364,7 +357,7 @@ fn named_tables(
 /// The tables that have an open change, or a gap in a change log.
 fn reported_tables(consumers: &Consumers<'_>, captured: &Captured<'_>) -> Vec<String> {
     let changed = Survey::of(consumers).tables.into_iter().filter(|report| !report.causes.is_empty());
-    let with_gap = captured.values().filter(|record| consumers.facts(record).logs.iter().any(|log| log.has_gap));
+    let with_gap = captured.values().filter(|record| consumers.facts(record).logs().any(|log| log.has_gap));
 
     let names = changed.map(|report| report.table).chain(with_gap.map(|record| record.table.clone()));
     names.take(Batch::MAX_TABLES).collect()

@@ -1,6 +1,6 @@
 //! Why a user's request is rejected, or a resynchronization ends early.
 
-use crate::{change_log::ManualReason, hazard::Hazard, pipeline::Halt, schedule::Batch};
+use crate::{pipeline::Halt, planning::NeedsUser, schedule::Batch};
 use levada_connector_api::{Fix, Remedy, ResyncTables};
 use levada_table_sync::resync_remedy;
 
@@ -52,7 +52,7 @@ pub enum InvalidRequest {
     TruncatesLog(String, String, String, u64),
     /// A table of a cautious request, and its hazard.
     #[error("Only a person can decide on table {0}, because {1}")]
-    Hazardous(String, Hazard),
+    Hazardous(String, NeedsUser),
     /// A table of a cautious request, whose truncation would circumvent the limit on deletes (invariant 15).
     #[error("Table {0} would be emptied, which needs --max-deletes all")]
     ExceedsLimit(String),
@@ -101,13 +101,13 @@ pub enum Interruption {
     Cancelled,
     /// The consumers have changed before the source got an automatic request (invariant 15).
     #[error("It is no longer automatic: {0}")]
-    NotAllowed(ManualReason),
+    NotAllowed(NeedsUser),
     /// The source has found a gap in its stream, which an earlier request does not confirm (invariant 15).
     #[error("Connector {0} has lost its position in the database's log meanwhile; `levada why` says how to continue")]
     Gap(String),
     /// A hazard has appeared before the source got a cautious request (invariant 15).
     #[error("Only a person can decide on it now, because {0}")]
-    Hazardous(Hazard),
+    Hazardous(NeedsUser),
     /// The source's position cannot be read, with the error's message.
     #[error("{0}")]
     Unreadable(String),

@@ -2,12 +2,7 @@
 //!
 //! Its consumers then miss changes, so all of them have to allow the repairs that follow (invariant 15).
 
-use crate::{
-    change_log::{ChangeLog, ManualReason},
-    command::Command,
-    consumers::Consumers,
-    turn::Turn,
-};
+use crate::{command::Command, consumers::Consumers, planning::NeedsUser, turn::Turn};
 use levada_connector_api::Diagnostic;
 use levada_table_sync::{Resumption, StreamGap};
 use std::time::Duration;
@@ -24,7 +19,7 @@ fn is_candidate(consumers: &Consumers<'_>) -> bool {
         && pipeline.captured().any(|record| consumers.logs(record).next().is_some())
 }
 
-fn objection(consumers: &Consumers<'_>) -> Option<ManualReason> {
+fn objection(consumers: &Consumers<'_>) -> Option<NeedsUser> {
     consumers.pipeline.captured().find_map(|record| consumers.objection(record))
 }
 
@@ -42,7 +37,7 @@ pub(crate) fn findings(consumers: &Consumers<'_>) -> Vec<(String, Diagnostic)> {
     let Some(reason) = objection(consumers) else { return Vec::new() };
 
     let text = format!("source {} has missed changes, and does not continue automatically: {reason}", pipeline.name());
-    let mut finding = Diagnostic::note(text).with_kind(ChangeLog::NEEDS_RESYNC);
+    let mut finding = Diagnostic::note(text).with_kind(NeedsUser::KIND);
     finding.remedies.extend(reason.consent());
 
     let logs = pipeline.sinks.iter().filter(|sink| sink.is_change_log() && pipeline.feeds(sink));

@@ -4,14 +4,13 @@
 //! A step completes at most one stage. So each stage decides from facts that include what the last one has stored.
 
 use crate::{
-    change_log::ManualReason,
     changed_table::ChangedTable,
     command::{Command, ReceiptRead},
     comparison::Comparison,
     conditions,
-    hazard::Hazard,
     pipeline::{Halt, Pipeline},
     plan::{Plan, Repair, ResyncSink, RunPhase, RunReport},
+    planning::{self, NeedsUser, Trigger},
     refilling,
     rejection::{Interruption, KEYLESS},
     report::Report,
@@ -167,7 +166,9 @@ impl Run {
         // The signal is repeated until its receipt, and would reach a task that has found another server since.
         if self.is_cautious && self.confirmed.is_none() {
             let mut records = self.records.iter().filter_map(|record| turn.consumers.latest(record));
-            if let Some(hazard) = records.find_map(|record| Hazard::of(pipeline, &turn.consumers.facts(record))) {
+            let hazard =
+                records.find_map(|record| planning::plan(&turn.consumers.facts(record), Trigger::Request).err());
+            if let Some(hazard) = hazard {
                 return Some(Interruption::Hazardous(hazard));
             }
         }
@@ -306,15 +307,12 @@ impl Run {
     }
 
     /// What has happened since the worker chose this repair of change logs, and leaves it to a user (invariant 15).
-    fn why_forbidden(&self, turn: &Turn<'_>) -> Option<ManualReason> {
+    fn why_forbidden(&self, turn: &Turn<'_>) -> Option<NeedsUser> {
         let truncates = self.log_repair? == LogRepair::Reload;
 
         self.records.iter().find_map(|record| {
             let now = turn.consumers.latest(record).unwrap_or(record);
-            if now.doubts().last > record.revision {
-                return Some(ManualReason::Unconfirmed);
-            }
-            turn.consumers.manual_reason(record).or((truncates && now.has_archive).then_some(ManualReason::Archive))
+            planning::check_resend(record, now, turn.consumers.objection_to_resend(record), truncates).err()
         })
     }
 

@@ -1,12 +1,12 @@
 //! Decides what the facts of a pipeline prove about how current its copies are (invariant 11).
 
 use crate::{
-    assessment::{KeyedSink, TableFacts},
     consumers::Consumers,
     evidence::{self, SinkEvidence},
     freshness::{CopySample, Freshness, Sample, SinkPosition},
     moment::{Floor, Floors, Roster, TopicState},
     pipeline::{Pipeline, Role, Sink},
+    planning::{CopyFacts, TableFacts},
     standing::Reason,
     table_index::usual_topic,
 };
@@ -38,10 +38,10 @@ impl Samples {
         };
         for record in pipeline.captured() {
             let facts = consumers.facts(record);
-            for sink in facts.sinks.iter().filter(|sink| facts.is_mirror && is_mirror(&sink.name)) {
+            for sink in facts.keyed().filter(|sink| pipeline.is_mirror() && is_mirror(&sink.name)) {
                 add(&sink.name, mirror_copy(&facts, sink, pipeline.topics(record)));
             }
-            for log in facts.logs.iter().filter(|log| !facts.is_mirror && log.is_direct && log.application.is_none()) {
+            for log in facts.logs().filter(|log| !pipeline.is_mirror() && log.is_direct && log.application.is_none()) {
                 let copy = CopySample::of_log(&facts, log, pipeline.topics(record), unread);
                 add(&log.name, copy.with_reasons(evidence::of_log(&facts, log, unread)));
             }
@@ -57,7 +57,7 @@ impl Samples {
 }
 
 /// A mirror's copy of a table whose rows are in these `topics`.
-pub fn mirror_copy(facts: &TableFacts, sink: &KeyedSink, topics: Vec<String>) -> CopySample {
+pub fn mirror_copy(facts: &TableFacts, sink: &CopyFacts, topics: Vec<String>) -> CopySample {
     CopySample::of_mirror(facts, sink, topics).with_reasons(evidence::of_mirror(facts, sink))
 }
 

@@ -1,6 +1,7 @@
 //! Decides which steps a worker runs next. After a restart it begins again, from the stored reviews.
 
-use levada_table_sync::{Outcome, Revision, Verdict, change::LogRepair};
+use crate::planning::{Cause, Check, MAX_FAILED_REPAIRS, Step};
+use levada_table_sync::{Outcome, Verdict, change::LogRepair};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -11,47 +12,11 @@ use std::{
 const PAUSE_FACTOR: u32 = 4;
 /// The pause before a step is repeated doubles from the first of these to the second.
 const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(3600));
-/// The repairs for one cause that may leave differences. A later one can succeed after a foreign key has rejected rows.
-pub(crate) const MAX_FAILED_REPAIRS: u32 = 3;
 
 /// A table's pauses begin again once no change log has needed its rows for this long, or for its last pause.
 const QUIET_TIME: Duration = Duration::from_secs(30);
 /// The part of a resynchronization that is spent on signals and commits, and so is no load on the database.
 const RUN_OVERHEAD: Duration = Duration::from_secs(10);
-
-/// The comparison or repair of a copy.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Check {
-    /// The sink that keeps the copy.
-    pub sink: String,
-    /// Whether differing rows are repaired.
-    pub repairs: bool,
-    /// Whether the catalog shows that any number of rows may be gone.
-    pub has_lost_rows: bool,
-}
-
-/// Why a step is due. The attempts are counted for each cause.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Cause {
-    Change(Revision),
-    /// A sink has skipped records before this offset.
-    Gap(i64),
-    /// A comparison has found that a copy differs, whose source is no mirror.
-    PlainCopy(Revision),
-    /// A change log is out of date.
-    Log(LogRepair),
-}
-
-/// What one table needs next.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Step {
-    pub(crate) table: String,
-    pub(crate) cause: Cause,
-    /// `None` if the source has to send the rows again.
-    pub(crate) check: Option<Check>,
-    /// Whether the sink may lack the table, which would fail a shared run.
-    pub(crate) is_alone: bool,
-}
 
 impl Step {
     fn log_repair(&self) -> Option<LogRepair> {
@@ -70,7 +35,7 @@ impl Step {
 
     /// Whether it keeps to its sink's pauses. The repair of a gap does, because a sink that lags can have one gap after another.
     fn is_paced(&self) -> bool {
-        self.is_of_gap() || self.check.as_ref().is_some_and(|check| !check.repairs)
+        self.is_of_gap() || self.check.as_ref().is_some_and(|check| check.repair.is_none())
     }
 }
 
@@ -223,7 +188,7 @@ impl Schedule {
 
     /// Notes the end of a batch's check, with the outcome of each table.
     pub fn checked(&mut self, batch: &Batch, outcomes: &BTreeMap<String, Outcome>, now: Duration) {
-        let Some(Check { sink, repairs, .. }) = &batch.check else { return };
+        let Some(Check { sink, repair }) = &batch.check else { return };
         let pause = now.saturating_sub(batch.started) * PAUSE_FACTOR;
         self.update(batch, |step, attempts| {
             let verdict = outcomes.get(&step.table).map(|outcome| outcome.verdict).unwrap_or_default();
@@ -232,7 +197,7 @@ impl Schedule {
             // An inconclusive repair has mostly waited for a connector, which is no load.
             attempts.add(now, if differs { pause } else { Duration::ZERO });
             // A change log's review counts its failures, because they lead to another step.
-            attempts.failed_repairs += u32::from(differs && *repairs && step.log_repair().is_none());
+            attempts.failed_repairs += u32::from(differs && repair.is_some() && step.log_repair().is_none());
             attempts.is_undecided = !differs && verdict != Verdict::Equal;
         });
 

@@ -1,16 +1,13 @@
 //! Assesses all tables of a source that may need something, and decides what is shown of them.
 
 use crate::{
-    assessment::Assessment,
-    change_log::{ChangeLog, Loss},
     changed_table::{ChangedTable, OutdatedCopy},
     command::{Command, Publication},
     consumers::Consumers,
-    key_repair,
     pipeline::{Pipeline, Sink},
+    planning::{Assessment, Loss, NeedsUser, Step},
     query::LogQuery,
     resumption,
-    schedule::Step,
     turn::Turn,
 };
 use levada_connector_api::{Diagnostic, Remedy};
@@ -88,8 +85,7 @@ impl Survey {
     fn add(&mut self, consumers: &Consumers<'_>, record: &TableRecord) {
         let pipeline = consumers.pipeline;
         let facts = consumers.facts(record);
-        let Assessment { mut report, steps, log_reports, lost_history, news, settlement } = facts.assess();
-        report.is_repairable_by_key = key_repair::is_sufficient(&facts);
+        let Assessment { report, steps, log_reports, lost_history, news, settlement } = facts.assess();
 
         self.tables.extend((!report.is_empty()).then_some(report));
         self.steps.extend(steps);
@@ -136,7 +132,7 @@ impl Survey {
 
     /// Whether a change log is out of date, and the worker may not repair it.
     pub(crate) fn waits_for_user(&self) -> bool {
-        self.log_reports.iter().any(|(_, report)| report.kind == ChangeLog::NEEDS_RESYNC)
+        self.log_reports.iter().any(|(_, report)| report.kind == NeedsUser::KIND)
     }
 
     /// Shows the results, and then settles the changes that need nothing more. `announced` has the last survey's news.

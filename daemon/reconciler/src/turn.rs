@@ -1,10 +1,10 @@
 //! The inputs and outputs of one step of the reconciler, which its parts share.
 
 use crate::{
-    change_log::Loss,
     command::{Command, ReceiptRead, Response, Ticket},
     consumers::Consumers,
     pipeline::Pipeline,
+    planning::Loss,
     refill::LogRepairs,
 };
 use levada_table_sync::{Review, TableRecord};

@@ -18,7 +18,7 @@ use levada_connector_api::Diagnostic;
 use levada_env::time::{self, Duration};
 use levada_monitor::applications::ApplicationStatus;
 use levada_pipelines::explain;
-use levada_rest::v1::{CauseKind, ChangeLog, Explanation, Level};
+use levada_rest::v1::{CauseKind, Explanation, Level, NeedsUser};
 use serde_json::{Value as Json, json};
 use std::fmt::Write;
 
@@ -285,6 +285,6 @@ fn is_unhealthy(health: &str) -> bool {
 
 /// Whether a finding is worth listing although its connector is healthy.
 fn needs_action(finding: &Diagnostic) -> bool {
-    let explains_waiting_source = finding.kind == ChangeLog::NEEDS_RESYNC && finding.table.is_none();
+    let explains_waiting_source = finding.kind == NeedsUser::KIND && finding.table.is_none();
     finding.has_impact() || catalogue::is_notable(finding) || explains_waiting_source
 }

@@ -10,7 +10,7 @@ const ALLOWED: [&str; 6] = [
     "daemon/connect/src/preset/spellings.rs",
     "daemon/connect/src/store/migrations.rs",
     "daemon/connect/src/validate/meaningless.rs",
-    "daemon/reconciler/src/consumers.rs",
+    "daemon/reconciler/src/planning/needs_user.rs",
 ];
 /// Clients, converters, transforms and fakes have keys of their own.
 const EXEMPT: [&str; 4] = ["daemon/bus", "daemon/converters", "daemon/transforms", "daemon/connect/src/testing"];

@@ -7,7 +7,7 @@ use crate::plugin::{
 };
 use levada_connector_api::config::{Check, ConfigDef, Importance, Key, Type, Width};
 use levada_java_compat::regex::JavaRegex;
-use levada_reconciler::{ChangeLog, CopyFreshness};
+use levada_reconciler::{AUTOMATIC_RESYNC_KEY, CopyFreshness};
 use std::sync::LazyLock;
 
 const COMMON: &str = "Common";
@@ -333,7 +333,7 @@ fn sink() -> Vec<Key> {
         .default(&CopyFreshness::DEFAULT_LIMIT_MS.to_string())
         .check(at_least(0.0)),
         key(
-            ChangeLog::AUTOMATIC_KEY,
+            AUTOMATIC_RESYNC_KEY,
             Type::Boolean,
             COMMON,
             24,

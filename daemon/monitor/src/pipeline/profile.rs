@@ -21,7 +21,7 @@ use levada_connector_api::{
 };
 use levada_converters::Encoding;
 use levada_java_compat::regex::JavaRegex;
-use levada_reconciler::{ChangeLog, FileFormat};
+use levada_reconciler::{AUTOMATIC_RESYNC_KEY, FileFormat};
 use levada_telemetry::secrets::{Masks, is_secret_key};
 use levada_transforms::{Effects, aliases};
 
@@ -254,7 +254,7 @@ impl Profile {
             cluster: value("producer.override.bootstrap.servers")
                 .or_else(|| value("consumer.override.bootstrap.servers")),
             tolerates_errors: value("errors.tolerance").is_some_and(|tolerance| tolerance.eq_ignore_ascii_case("all")),
-            allows_resync: preset::is(config, ChangeLog::AUTOMATIC_KEY, "true"),
+            allows_resync: preset::is(config, AUTOMATIC_RESYNC_KEY, "true"),
             file_format: guesses::file_format(config),
             input_files: None,
             example_file: None,

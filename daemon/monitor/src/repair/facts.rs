@@ -9,7 +9,9 @@ use crate::{
 use levada_connect::{guesses, herder::HerderError, preset, sink_task::SinkTaskOptions};
 use levada_connector_api::{Config, cluster::ACCEPT_KEY};
 use levada_env::{Clock, RealClock};
-use levada_reconciler::{Budget, ChangeLog, Connector, Halt, Pipeline, Positions, Role, Sink, Source, Subscription};
+use levada_reconciler::{
+    AUTOMATIC_RESYNC_KEY, Budget, Connector, Halt, Pipeline, Positions, Role, Sink, Source, Subscription,
+};
 use levada_table_sync::{ServerRun, StreamGap, TableRecord};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -188,7 +190,7 @@ async fn describe_sink(
         has_accepted_target: config.get(ACCEPT_KEY).is_some_and(|value| !value.trim().is_empty()),
         compares: !preset::is(&config, COMPARE_KEY, "false"),
         audit: if facts.is_retired() { None } else { audit_budget(&config) },
-        forbids_repairs: preset::is(&config, ChangeLog::AUTOMATIC_KEY, "false"),
+        forbids_repairs: preset::is(&config, AUTOMATIC_RESYNC_KEY, "false"),
         file_format: profile.as_ref().and_then(|profile| profile.file_format),
         name_format: guesses::table_name_format(&config),
         subscription,

@@ -36,7 +36,7 @@ pub(super) async fn findings(
         if monitor.profiles.cdc_prefix(&source).is_some() {
             let sink = facts::joining(host, &source, &profile).await;
             let pipeline = facts::gather_stored(host, &source).await.ok()?;
-            found.extend(pipeline.forecast(sink, &trimmed, readers.clone()));
+            found.extend(levada_reconciler::forecast(pipeline, sink, &trimmed, readers.clone()));
         }
     }
     Some(found)

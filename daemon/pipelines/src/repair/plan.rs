@@ -17,7 +17,7 @@ use crate::{
     },
 };
 use levada_connector_api::{Diagnostic, Fix, ResyncTables};
-use levada_reconciler::{Hazard, Reason, ResyncTable, StoppedRepair};
+use levada_reconciler::{NeedsUser, Reason, ResyncTable, StoppedRepair};
 use levada_table_sync::kinds::NEEDS_RESYNC;
 use std::collections::BTreeSet;
 
@@ -156,7 +156,7 @@ impl Planner<'_> {
         let mut reports = self.facts.healths.iter().flat_map(|health| &health.problems).map(|one| &one.diagnostic);
 
         captured.iter().any(|table| !table.reloaded_sinks.is_empty())
-            && captured.iter().all(|table| table.hazard != Some(Hazard::OtherServer))
+            && captured.iter().all(|table| table.hazard != Some(NeedsUser::OtherServer))
             && !reports.any(|report| report.kind == NEEDS_RESYNC && report.table.is_none())
     }
 
@@ -254,7 +254,7 @@ impl Planner<'_> {
     }
 
     fn resync_table(&self, table: &ResyncTable, limit: Option<u64>) -> Choice {
-        if let Some(hazard) = table.hazard {
+        if let Some(hazard) = table.hazard.clone() {
             return Err(Obstacle::Hazard(hazard));
         }
 
@@ -289,8 +289,8 @@ impl Planner<'_> {
         let compared = captured.iter().filter(|own| known.is_none_or(|name| is_named(own, name)));
 
         // A repair by key keeps the rows of an archive.
-        let mut hazards = compared.filter_map(|own| own.hazard);
-        if let Some(hazard) = hazards.find(|hazard| *hazard != Hazard::Archive) {
+        let mut hazards = compared.filter_map(|own| own.hazard.clone());
+        if let Some(hazard) = hazards.find(|hazard| *hazard != NeedsUser::Archive) {
             return Err(Obstacle::Hazard(hazard));
         }
 

@@ -12,7 +12,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Impact, Remedy, ResyncTables, Severity};
 use levada_monitor::{facts::RunState, health::CauseKind};
-use levada_reconciler::{Hazard, ResyncSink, ResyncTable, StoppedRepair};
+use levada_reconciler::{NeedsUser, ResyncSink, ResyncTable, StoppedRepair};
 use levada_table_sync::{
     kinds::{NEEDS_RESYNC, TABLE_INCOMPLETE},
     resync_remedy,
@@ -76,7 +76,7 @@ fn rejection(plan: &RepairPlan) -> String {
 fn many_tables_are_one_operation_without_the_hazardous_one() {
     let reported = Remedy::fix("Run", Fix::resync("shop", ResyncTables::Reported));
     let mut facts = facts(&[report("table_changed", "t1", &[reported])]);
-    first_table(&mut facts).hazard = Some(Hazard::Archive);
+    first_table(&mut facts).hazard = Some(NeedsUser::Archive);
 
     let plan = plan(&facts, None, &[]);
 
@@ -136,17 +136,17 @@ fn a_connector_that_is_starting_is_awaited() {
 
 #[test]
 fn no_limit_accepts_a_hazard() {
-    for hazard in [Hazard::OtherServer, Hazard::Held, Hazard::Archive, Hazard::InheritedRows] {
+    for hazard in [NeedsUser::OtherServer, NeedsUser::Stopped, NeedsUser::Archive, NeedsUser::InheritedRows] {
         let mut facts = facts(&[resync("gap", "shop.t0", None)]);
         assert_eq!(tables_of(&plan(&facts, ALL, &[]).items), ["t0"]);
 
-        first_table(&mut facts).hazard = Some(hazard);
+        first_table(&mut facts).hazard = Some(hazard.clone());
         let rejected = plan(&facts, ALL, &[]);
         assert!(rejection(&rejected).starts_with("Only a person"));
         assert_eq!(rejected.advice, []);
 
         facts.healths = self::facts(&[repair_by_key(None)]).healths;
-        assert_eq!(plan(&facts, ALL, &[]).items.is_empty(), hazard != Hazard::Archive);
+        assert_eq!(plan(&facts, ALL, &[]).items.is_empty(), hazard != NeedsUser::Archive);
     }
 }
 

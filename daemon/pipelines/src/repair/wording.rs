@@ -3,7 +3,7 @@
 use super::items::tables_of;
 use crate::v1::{Explanation, Level, ManualProblem, RepairAction, RepairEffect, RepairEffectKind, RepairItem, Step};
 use levada_connector_api::Action;
-use levada_reconciler::Hazard;
+use levada_reconciler::NeedsUser;
 use std::collections::BTreeMap;
 
 /// The tables that the name of an operation lists.
@@ -13,7 +13,7 @@ const NAMED_TABLES: usize = 5;
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(super) enum Obstacle {
     #[error("Only a person can decide this, because {0}.")]
-    Hazard(Hazard),
+    Hazard(NeedsUser),
     #[error("It needs --max-deletes {}.", limit_word(*.0))]
     Limit(u64),
     #[error("Connector {0} has to run first.")]

@@ -8,7 +8,7 @@
 //! 3. A second run confirms the difference. It repairs the row if `policy` allows that.
 //! 4. What it leaves is stored as the sink's verdict, whose report names the command for a user.
 //!
-//! A difference after a restart of the server gets no second run. It becomes a suspected restore instead (`crate::restore`).
+//! A difference after a restart of the server gets no second run. It becomes a suspected restore instead (`planning/diagnosis.rs`).
 //!
 //! A large table is compared by ranges of its key, in one run each. Its *pass* ends with the last range.
 

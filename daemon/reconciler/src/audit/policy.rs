@@ -8,9 +8,10 @@ use crate::{
     },
     consumers::Consumers,
     pipeline::Sink,
+    planning::{CopyFacts, Deletes, Repair, Trigger, audit_deletes, plan},
     standing::is_loss,
 };
-use levada_table_sync::{TableRecord, change::Certainty, target::DeleteLimit};
+use levada_table_sync::{TableRecord, change::Certainty};
 
 /// A repair writes at most 1 % of the rows, or this many. More suggest another cause, such as a changed transform.
 const MIN_WRITES: u64 = 100;
@@ -87,8 +88,11 @@ impl<'a, 'p> DifferingCopy<'a, 'p> {
             return false;
         }
 
-        let limit = DeleteLimit::new(self.max_deletes(), false);
-        found.wrong <= max_writes(found) && limit.check(found.rows, found.extra).is_ok() && self.has_consent()
+        let facts = self.consumers.facts(self.record);
+        let Ok(Repair::ByKey(copies)) = plan(&facts, Trigger::Audit) else { return false };
+        let Some((_, Ok(deletes))) = copies.iter().find(|(copy, _)| self.is_own(copy)) else { return false };
+
+        found.wrong <= max_writes(found) && deletes.limit().check(found.rows, found.extra).is_ok()
     }
 
     /// Whether that was after it was last found equal. The server may then be a restored one.
@@ -96,18 +100,15 @@ impl<'a, 'p> DifferingCopy<'a, 'p> {
         self.server_since_ms > self.audit.equal_at_ms().unwrap_or(self.audit.since_ms)
     }
 
-    /// Every row of a change log has come from its topic, but an application may have written to a mirror's target.
+    /// The limit of a run that confirms the difference, whether it repairs or not.
     pub(super) fn max_deletes(&self) -> Option<u64> {
-        (!self.sink.is_change_log()).then_some(0)
+        let facts = self.consumers.facts(self.record);
+        let own = facts.copies.iter().find(|copy| self.is_own(copy));
+
+        own.map_or(Deletes::Nothing, audit_deletes).limit().max_deletes()
     }
 
-    /// Whether every consumer of the topic allows a repair.
-    fn has_consent(&self) -> bool {
-        if self.consumers.pipeline.is_mirror() {
-            return self.consumers.allow_mirror_repair(self.record);
-        }
-
-        let facts = self.consumers.facts(self.record);
-        facts.logs.iter().all(|log| log.manual_reason.is_none()) && !facts.has_inherited_rows()
+    fn is_own(&self, copy: &CopyFacts) -> bool {
+        copy.name == self.sink.name() && copy.application.is_none()
     }
 }

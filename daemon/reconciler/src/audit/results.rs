@@ -9,9 +9,9 @@ use crate::{
         ledger::{Audits, TableAudit},
         order::{AuditResult, Finding, RowsFinding},
     },
-    change_log::Loss,
     command::Command,
     pipeline::Pipeline,
+    planning::Loss,
     turn::Turn,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, verify::Presence};
@@ -93,7 +93,7 @@ pub(super) fn conclude(
     }
 }
 
-/// Has the source record a difference as a suspected restore, which `restore` then decides on. Returns whether that is done.
+/// Has the source record a difference as a suspected restore, which the planner then decides on. Returns whether that is done.
 pub(super) fn raise_restore(
     turn: &mut Turn<'_>,
     audits: &mut Audits,

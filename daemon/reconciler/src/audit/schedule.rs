@@ -120,11 +120,11 @@ pub(super) fn faulty_tables(pipeline: &Pipeline, sink: &Sink) -> BTreeSet<String
 pub(super) fn is_settled(consumers: &Consumers<'_>, sink: &Sink, record: &TableRecord) -> bool {
     let facts = consumers.facts(record);
 
-    if facts.is_mirror {
-        return facts.is_settled(sink.name()) && record.holds(&facts.own).next().is_none();
+    if consumers.pipeline.is_mirror() {
+        return facts.is_settled(sink.name()) && !facts.is_stopped();
     }
 
-    let own = facts.logs.iter().find(|log| log.name == sink.name() && log.application.is_none());
+    let own = facts.logs().find(|log| log.name == sink.name() && log.application.is_none());
     own.is_some_and(|log| log.is_writing && !facts.is_incomplete(log))
 }
 

@@ -179,7 +179,7 @@ impl World {
         let facts = crate::consumers::Consumers::of(&self.pipeline).facts(&self.pipeline.records[index]);
 
         assert_eq!(facts.assess().report.outdated_sinks, [SINK], "{}", self.label);
-        assert_eq!(Hazard::of(&self.pipeline, &facts), Some(Hazard::OtherServer));
+        assert_eq!(planning::plan(&facts, planning::Trigger::Request).err(), Some(NeedsUser::OtherServer));
         assert!(!self.executed.iter().any(|command| matches!(command, Command::Signal { .. })), "{}", self.label);
     }
 

@@ -1,10 +1,12 @@
 //! Stream applications among the consumers of a table.
 
-use super::world::{Preset, World};
+use super::{
+    change_log::planned,
+    world::{Preset, World},
+};
 use crate::{
-    Application, ManualReason, Pipeline, application,
+    Application, NeedsUser, Pipeline, application,
     consumers::{Consumers, ReaderListing},
-    log_plan::LogPlan,
 };
 use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::change::{Certainty, Change, LogRepair};
@@ -23,30 +25,30 @@ fn changed() -> Pipeline {
     pipeline
 }
 
-fn repair<R>(change: impl FnOnce(&mut Pipeline, String) -> R) -> Result<LogRepair, ManualReason> {
+fn repair<R>(change: impl FnOnce(&mut Pipeline, String) -> R) -> Result<LogRepair, NeedsUser> {
     let mut pipeline = changed();
     let topic = pipeline.records[0].topic.clone();
     change(&mut pipeline, topic.clone());
 
     let readers = ReaderListing::Found(Arc::new([(topic, ["rev".to_owned()].into())].into()));
     let facts = Consumers::of(&pipeline).with_readers(readers).facts(&pipeline.records[0]);
-    LogPlan::of(&facts).map(|plan| plan.repair)
+    planned(&facts)
 }
 
 #[test]
 fn an_application_shares_the_repair_of_a_sink_if_it_has_agreed() {
     assert_eq!(repair(|_, _| ()), Ok(LogRepair::Compare));
     assert_eq!(repair(|it, _| it.sinks.clear()), Ok(LogRepair::Reload));
-    assert_eq!(repair(|it, _| it.applications.clear()), Err(ManualReason::ConsumerGroup("rev".to_owned())));
+    assert_eq!(repair(|it, _| it.applications.clear()), Err(NeedsUser::ConsumerGroup("rev".to_owned())));
 
     let objected = repair(|it, topic| it.applications[0].objections.insert(topic, String::new()));
-    assert!(matches!(objected, Err(ManualReason::Application { .. })));
+    assert!(matches!(objected, Err(NeedsUser::Application { .. })));
 }
 
 #[test]
 fn the_gap_of_an_application_causes_one_read() {
     let has_gap =
-        |pipeline: &Pipeline| Consumers::of(pipeline).facts(&pipeline.records[0]).logs.iter().any(|log| log.has_gap);
+        |pipeline: &Pipeline| Consumers::of(pipeline).facts(&pipeline.records[0]).logs().any(|log| log.has_gap);
     let mut pipeline = changed();
     pipeline.applications[0].gaps.insert("gap".to_owned(), pipeline.records[0].topic.clone());
     assert!(has_gap(&pipeline));

@@ -1,6 +1,9 @@
 //! The repairs of change logs, from a source's scans to a sink's commit.
 
-use crate::*;
+use crate::{
+    planning::{Repair, Trigger, plan},
+    *,
+};
 use levada_connector_api::{Severity, TopicPartition};
 use levada_table_sync::{
     Column, ColumnRules, Continuity, Histories,
@@ -72,14 +75,25 @@ fn migrated_in_steps(migrations: &[&dyn Fn(&mut Table)], is_empty: bool) -> Tabl
 
     let partition = serde_json::json!({ "server": "p", "levada_table": "t" });
     let record = TableRecord::parse(partition.as_object().unwrap(), &histories.take_unstored()[0].1).unwrap();
-    let log = ChangeLog {
+    let log = CopyFacts {
+        keeps_history: true,
         name: "lake".to_owned(),
         is_direct: true,
         is_writing: true,
         compares: true,
-        ..ChangeLog::default()
+        ..CopyFacts::default()
     };
-    TableFacts { record, logs: vec![log], ..TableFacts::default() }
+    TableFacts { record, copies: vec![log], ..TableFacts::default() }
+}
+
+/// What the planner has chosen for a table's outdated logs.
+pub(super) fn planned(facts: &TableFacts) -> Result<LogRepair, NeedsUser> {
+    plan(facts, Trigger::Change).map(|repair| match repair {
+        Repair::ByKey(logs) if !logs.is_empty() => Compare,
+        Repair::Overwrite => Overwrite,
+        Repair::Truncate => Reload,
+        other => panic!("{other:?} repairs no log"),
+    })
 }
 
 fn repair(facts: &TableFacts) -> Option<LogRepair> {
@@ -128,7 +142,7 @@ fn only_a_converted_key_lifts_the_limit_of_deletes() {
         table.columns[0].type_id = WIDER_TYPE;
         table.files.insert(1, 2);
     };
-    let is_lifted = |facts: TableFacts| facts.assess().steps[0].check.as_ref().unwrap().has_lost_rows;
+    let is_lifted = |facts: TableFacts| facts.assess().steps[0].check.as_ref().unwrap().repair == Some(Deletes::Any);
 
     assert!(is_lifted(migrated(widen_key, false)));
     assert!(is_lifted(migrated_in_steps(&[&version_columns, &|table| rewrite_column(table, 1)], false)));
@@ -151,7 +165,7 @@ fn the_results_of_comparisons_decide_between_a_retry_a_truncation_and_the_user()
         let mut facts = migrated(widen, false);
         let outcome = Outcome { verdict, max_deletes, ..Outcome::default() };
         for _ in 0..attempts {
-            let review = &mut facts.logs[0].review;
+            let review = &mut facts.copies[0].review;
             review.merge(review.compared(facts.record.revision, &outcome, true, false));
         }
 
@@ -163,7 +177,7 @@ fn the_results_of_comparisons_decide_between_a_retry_a_truncation_and_the_user()
 #[test]
 fn an_equal_archive_does_not_prove_that_deleted_rows_are_gone() {
     let mut facts = migrated(|table| table.id = 2, false);
-    facts.logs[0].review = Review::settled(facts.record.revision);
+    facts.copies[0].review = Review::settled(facts.record.revision);
     assert!(facts.assess().report.is_empty());
 
     facts.record.has_archive = true;
@@ -217,10 +231,10 @@ fn a_change_that_a_full_history_has_dropped_still_gets_its_truncation() {
 #[test]
 fn a_log_is_reported_whoever_has_to_repair_it() {
     let cases: [(Edit<TableFacts>, _, bool); 5] = [
-        (|facts| facts.logs[0].has_gap = true, Some(Reload), false),
-        (|facts| facts.logs[0].is_writing = false, None, false),
+        (|facts| facts.copies[0].has_gap = true, Some(Reload), false),
+        (|facts| facts.copies[0].is_writing = false, None, false),
         (|facts| facts.own = Review::unread(10, "denied"), Some(Compare), true),
-        (|facts| facts.logs[0].manual_reason = Some(ManualReason::UnknownConsumers), None, true),
+        (|facts| facts.objection = Some(NeedsUser::UnknownConsumers), None, true),
         (|facts| facts.record.changes[0].log_repair = None, None, true),
     ];
 
@@ -241,8 +255,8 @@ fn a_log_is_reported_whoever_has_to_repair_it() {
 fn a_suspicion_whose_repair_waits_for_a_user_is_a_cause() {
     for is_direct in [true, false] {
         let mut facts = migrated_in_steps(&[&version_columns, &|table| rewrite_column(table, 2)], false);
-        facts.logs[0].is_direct = is_direct;
-        facts.logs[0].manual_reason = Some(ManualReason::UnknownConsumers);
+        facts.copies[0].is_direct = is_direct;
+        facts.objection = Some(NeedsUser::UnknownConsumers);
         let report = facts.assess().report;
 
         assert_eq!(report.outdated_sinks.len(), usize::from(is_direct));
@@ -344,15 +358,15 @@ fn a_finding_about_all_tables_ends_when_the_sink_has_committed_the_last_one() {
 fn a_log_that_is_found_equal_after_a_change_is_no_longer_out_of_date() {
     let mut facts = migrated(add_default, false);
     let revision = facts.record.revision;
-    facts.logs[0].manual_reason = Some(ManualReason::UnknownConsumers);
-    facts.logs.push(ChangeLog { name: "archive".to_owned(), ..facts.logs[0].clone() });
+    facts.objection = Some(NeedsUser::UnknownConsumers);
+    facts.copies.push(CopyFacts { name: "archive".to_owned(), ..facts.copies[0].clone() });
 
-    facts.logs[0].review = Review::settled(revision);
-    facts.logs[1].review = Review::settled(revision - 1);
+    facts.copies[0].review = Review::settled(revision);
+    facts.copies[1].review = Review::settled(revision - 1);
     assert_eq!(facts.assess().report.outdated_sinks, ["archive"]);
     assert_eq!(facts.assess().settlement, None);
 
-    facts.logs[1].review = Review::settled(revision);
+    facts.copies[1].review = Review::settled(revision);
     assert!(facts.assess().report.is_empty());
     assert!(facts.assess().log_reports.is_empty());
     assert_eq!(facts.assess().settlement, Some(Review::settled(revision)));

@@ -397,9 +397,9 @@ fn a_cautious_request_accepts_no_hazard_and_keeps_to_the_limit() {
 }
 
 /// The hazard of the first table, and whether the worker repairs it by itself.
-fn hazard_and_repair(pipeline: &Pipeline) -> (Option<Hazard>, bool) {
+fn hazard_and_repair(pipeline: &Pipeline) -> (Option<NeedsUser>, bool) {
     let facts = crate::consumers::Consumers::of(pipeline).facts(&pipeline.records[0]);
-    (Hazard::of(pipeline, &facts), facts.assess().report.is_automatic)
+    (planning::plan(&facts, planning::Trigger::Request).err(), facts.assess().report.is_automatic)
 }
 
 #[test]
@@ -408,7 +408,7 @@ fn inherited_rows_wait_for_a_user_until_each_copy_is_found_equal() {
     let mut pipeline = changed(Preset::Changes, Certainty::Certain, ChangeSubject::Mixed);
     pipeline.records_mut()[0].changes[0].log_repair = Some(LogRepair::Reload);
     pipeline.records_mut()[0].inherited_at = Some(5);
-    assert_eq!(hazard_and_repair(&pipeline), (Some(Hazard::InheritedRows), false));
+    assert_eq!(hazard_and_repair(&pipeline), (Some(NeedsUser::InheritedRows), false));
 
     let name = pipeline.review_name(&pipeline.records[0]);
     for sink in &mut pipeline.sinks {
@@ -431,7 +431,7 @@ fn no_migration_explains_the_extra_rows_of_a_copy_until_its_doubt_is_resolved() 
         pipeline.source.connector.reviews.extend([(name, Review::settled(settled))]);
 
         let steps = crate::consumers::Consumers::of(&pipeline).facts(&pipeline.records[0]).assess().steps;
-        assert_eq!(steps[0].check.as_ref().unwrap().has_lost_rows, settled == 5, "{preset:?}");
+        assert_eq!(steps[0].check.as_ref().unwrap().repair == Some(Deletes::Any), settled == 5, "{preset:?}");
 
         let has_withdrawal = step(&pipeline).iter().any(|command| matches!(command, Command::Signal { .. }));
         assert_eq!(has_withdrawal, settled == 5, "{preset:?}");
@@ -457,7 +457,7 @@ fn a_question_about_extra_rows_reaches_the_source_and_outlasts_a_migration() {
         }
 
         let steps = crate::consumers::Consumers::of(&pipeline).facts(&pipeline.records[0]).assess().steps;
-        assert!(!steps[0].check.as_ref().unwrap().has_lost_rows, "{preset:?}");
+        assert_eq!(steps[0].check.as_ref().unwrap().repair, Some(Deletes::OnePercent), "{preset:?}");
 
         let expected = RestoreSuspicion { kind: SuspicionKind::ExtraRows, table: "a".to_owned(), revision: 10 };
         let is_expected =
@@ -473,11 +473,11 @@ fn a_keyed_copy_has_the_hazards_of_a_change_log() {
         pipeline.source.connector.rows.truncates_before_snapshot = true;
         pipeline
     };
-    assert_eq!(hazard_and_repair(&keyed(ChangeSubject::Restored)).0, Some(Hazard::OtherServer));
+    assert_eq!(hazard_and_repair(&keyed(ChangeSubject::Restored)).0, Some(NeedsUser::OtherServer));
 
     let mut pipeline = keyed(ChangeSubject::InheritedRows);
     pipeline.records_mut()[0].inherited_at = Some(10);
-    assert_eq!(hazard_and_repair(&pipeline).0, Some(Hazard::InheritedRows));
+    assert_eq!(hazard_and_repair(&pipeline).0, Some(NeedsUser::InheritedRows));
 }
 
 #[test]

@@ -1,7 +1,10 @@
 //! The snapshots and repairs of a source with `preset=mirror`.
 
 use super::plain::{messages, shown};
-use crate::{assessment::MAX_INCONCLUSIVE, *};
+use crate::{
+    planning::{MAX_INCONCLUSIVE, request_deletes_any},
+    *,
+};
 use levada_connector_api::Severity;
 use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
@@ -20,17 +23,21 @@ fn record(certainty: Certainty, needs_confirmation: bool) -> TableRecord {
     TableRecord { table: "public.a".to_owned(), changes: vec![change], ..TableRecord::default() }
 }
 
-fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> Assessment {
-    TableFacts { record: record.clone(), is_mirror: true, own: own.clone(), sinks: sinks.to_vec(), logs: Vec::new() }
-        .assess()
+fn facts(record: &TableRecord, own: &Review, sinks: &[CopyFacts]) -> TableFacts {
+    let source = SourceFacts { replaces_copies: true, ..SourceFacts::default() };
+    TableFacts { record: record.clone(), source, own: own.clone(), copies: sinks.to_vec(), ..TableFacts::default() }
+}
+
+fn assess(record: &TableRecord, own: &Review, sinks: &[CopyFacts]) -> Assessment {
+    facts(record, own, sinks).assess()
 }
 
 fn action(check: Option<&Check>) -> &'static str {
-    check.map_or("Send", |check| if check.repairs { "Repair" } else { "Compare" })
+    check.map_or("Send", |check| if check.repair.is_some() { "Repair" } else { "Compare" })
 }
 
-fn sink(review: Review) -> [KeyedSink; 1] {
-    [KeyedSink { name: "copy".to_owned(), is_direct: true, compares: true, review, ..KeyedSink::default() }]
+fn sink(review: Review) -> [CopyFacts; 1] {
+    [CopyFacts { name: "copy".to_owned(), is_direct: true, compares: true, review, ..CopyFacts::default() }]
 }
 
 fn attempt(revision: i64, is_final: bool) -> FailedAttempt {
@@ -38,7 +45,7 @@ fn attempt(revision: i64, is_final: bool) -> FailedAttempt {
 }
 
 /// What is shown, and the steps. Only DEGRADED may name the command.
-fn outcome(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> String {
+fn outcome(record: &TableRecord, own: &Review, sinks: &[CopyFacts]) -> String {
     let assessment = assess(record, own, sinks);
     assert!(
         messages(&assessment, Severity::Degraded).iter().all(|cause| cause.contains("`levada resync shop public.a`"))
@@ -65,7 +72,7 @@ fn a_column_with_a_constant_default_needs_its_rows_but_no_repair() {
 #[test]
 fn an_announced_constant_needs_its_rows_only_if_no_comparison_finds_the_copy_equal() {
     let none = Review::default;
-    let filling = |review| sink(review).map(|sink| KeyedSink { fills_constants: true, ..sink });
+    let filling = |review| sink(review).map(|sink| CopyFacts { fills_constants: true, ..sink });
     let mut added = record(Likely, false);
     added.changes[0].is_constant = true;
 
@@ -152,7 +159,7 @@ fn a_mirror_gives_up_only_after_the_same_result_twice() {
 #[test]
 fn a_difference_stays_when_a_routed_copy_can_no_longer_be_compared() {
     let [direct] = sink(Review { differed: 10, undecided: Some(attempt(10, true)), ..Review::default() });
-    let routed = KeyedSink { is_direct: false, ..direct };
+    let routed = CopyFacts { is_direct: false, ..direct };
     assert_eq!(outcome(&record(Likely, false), &Review::sent(10), &[routed]), "D []");
 }
 
@@ -173,7 +180,7 @@ fn a_new_result_supersedes_the_times_of_an_earlier_release_and_keeps_their_forma
 
 #[test]
 fn a_gap_gets_three_limited_repairs_and_one_snapshot() {
-    let sinks = sink(Review::default()).map(|sink| KeyedSink { gap_end_offset: Some(5), ..sink });
+    let sinks = sink(Review::default()).map(|sink| CopyFacts { gap_end_offset: Some(5), ..sink });
     assert_eq!(outcome(&record(Likely, true), &Review::default(), &sinks), "D []", "the table is held");
     let outcomes = [("public.a".to_owned(), Outcome { verdict: Verdict::Different, ..Outcome::default() })].into();
     let mut schedule = Schedule::default();
@@ -181,7 +188,7 @@ fn a_gap_gets_three_limited_repairs_and_one_snapshot() {
     for now in (0..200).map(Duration::from_secs) {
         schedule.observe("shop", assess(&record(Likely, false), &Review::settled(10), &sinks).steps);
         let Some(batch) = schedule.next("shop", |_| true, now) else { continue };
-        assert!(batch.check.iter().all(|check| !check.has_lost_rows));
+        assert!(batch.check.iter().all(|check| check.repair == Some(Deletes::OnePercent)));
         actions.push((now.as_secs(), action(batch.check.as_ref())));
         match batch.check {
             Some(_) => schedule.checked(&batch, &outcomes, now),
@@ -197,11 +204,10 @@ fn a_later_migration_does_not_lift_the_limit_of_an_open_gap() {
     record.changes[0].removes_rows = true;
     record.changes.push(Change { revision: 5, ..Change::new(Likely, ChangeSubject::Gap, "changes are missing") });
     for (settled, gap_end_offset, is_lifted) in [(4, None, false), (5, Some(1), false), (5, None, true)] {
-        let sinks = sink(Review::settled(settled)).map(|sink| KeyedSink { gap_end_offset, ..sink }).into();
-        let facts =
-            TableFacts { record: record.clone(), is_mirror: true, own: Review::sent(10), sinks, logs: Vec::new() };
-        let repair = facts.assess().steps.remove(0).check.unwrap();
-        assert_eq!([repair.has_lost_rows, facts.has_lost_rows()], [is_lifted; 2]);
+        let sinks = sink(Review::settled(settled)).map(|sink| CopyFacts { gap_end_offset, ..sink });
+        let facts = facts(&record, &Review::sent(10), &sinks);
+        let check = facts.assess().steps.remove(0).check.unwrap();
+        assert_eq!([check.repair == Some(Deletes::Any), request_deletes_any(&facts)], [is_lifted; 2]);
     }
 }
 
@@ -215,7 +221,7 @@ fn a_possible_change_stays_open_if_its_copy_cannot_be_compared() {
 #[test]
 fn a_stopped_table_is_not_checked_and_a_discarded_reload_not_dismissed() {
     let assess = |review, obstacle| {
-        assess(&record(Likely, false), &Review::sent(10), &sink(review).map(|sink| KeyedSink { obstacle, ..sink }))
+        assess(&record(Likely, false), &Review::sent(10), &sink(review).map(|sink| CopyFacts { obstacle, ..sink }))
     };
     assert_eq!(assess(Review::default(), None).steps.len(), 1);
     let stopped = assess(Review::default(), Some(Obstacle::Stopped));

@@ -6,6 +6,7 @@ mod decisions;
 mod mirror;
 mod new_target;
 mod plain;
+mod planner;
 mod simulation;
 mod status;
 mod world;

@@ -1,7 +1,10 @@
 //! A change log that is added after its topics have lost their first records.
 
-use super::world::{Preset, World};
-use crate::{consumers::Consumers, log_plan::LogPlan, new_target::adopt_gaps, *};
+use super::{
+    change_log::planned,
+    world::{Preset, World},
+};
+use crate::{consumers::Consumers, new_target::adopt_gaps, *};
 use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     Review,
@@ -28,7 +31,7 @@ fn facts(pipeline: &Pipeline) -> TableFacts {
 fn repair(change: impl FnOnce(&mut Pipeline)) -> Option<LogRepair> {
     let mut pipeline = late();
     change(&mut pipeline);
-    LogPlan::of(&facts(&pipeline)).ok().map(|plan| plan.repair)
+    planned(&facts(&pipeline)).ok()
 }
 
 #[test]
@@ -46,7 +49,7 @@ fn a_table_that_cannot_be_read_in_chunks_is_truncated() {
     let mut facts = facts(&late());
     facts.own = Review::unread(facts.record.revision, "unread");
 
-    assert_eq!(LogPlan::of(&facts).unwrap().repair, LogRepair::Reload);
+    assert_eq!(planned(&facts).unwrap(), LogRepair::Reload);
 }
 
 #[test]
@@ -56,7 +59,7 @@ fn the_rows_precede_a_comparison_and_do_not_replace_it() {
     facts.record.changes = vec![Change { revision: 5, log_repair: Some(LogRepair::Compare), ..change }];
     facts.record.revision = 5;
 
-    assert_eq!(LogPlan::of(&facts).unwrap().repair, LogRepair::Overwrite);
+    assert_eq!(planned(&facts).unwrap(), LogRepair::Overwrite);
     assert_eq!(facts.overwritten_revision(), 4);
 }
 

@@ -16,9 +16,8 @@ fn record(certainty: Certainty) -> TableRecord {
     TableRecord { table: "public.a b".to_owned(), changes: vec![change], ..TableRecord::default() }
 }
 
-fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> Assessment {
-    TableFacts { record: record.clone(), is_mirror: false, own: own.clone(), sinks: sinks.to_vec(), logs: Vec::new() }
-        .assess()
+fn assess(record: &TableRecord, own: &Review, sinks: &[CopyFacts]) -> Assessment {
+    TableFacts { record: record.clone(), own: own.clone(), copies: sinks.to_vec(), ..TableFacts::default() }.assess()
 }
 
 /// The source's diagnostics with this severity.
@@ -36,12 +35,16 @@ pub(super) fn shown(assessment: &Assessment) -> &'static str {
     }
 }
 
-fn sink(review: Review) -> KeyedSink {
-    KeyedSink { name: "copy".to_owned(), is_direct: true, compares: true, review, ..KeyedSink::default() }
+fn sink(review: Review) -> CopyFacts {
+    CopyFacts { name: "copy".to_owned(), is_direct: true, compares: true, review, ..CopyFacts::default() }
+}
+
+fn log() -> CopyFacts {
+    CopyFacts { name: "lake".to_owned(), keeps_history: true, is_direct: true, ..CopyFacts::default() }
 }
 
 /// For each certainty: what is shown, and `c` if a comparison is due.
-fn outcomes(own: &Review, sinks: &[KeyedSink]) -> String {
+fn outcomes(own: &Review, sinks: &[CopyFacts]) -> String {
     let outcome = |certainty| {
         let assessment = assess(&record(certainty), own, sinks);
         let shown = shown(&assessment);
@@ -66,9 +69,9 @@ fn the_health_follows_the_certainty_and_the_comparisons() {
         (sink(undecided(11, false)), "D fc fc f"),
         (sink(undecided(11, true)), "D D f f"),
         (sink(undecided(9, true)), "D fc -c f"),
-        (KeyedSink { compares: false, ..sink(none()) }, "D D - f"),
-        (KeyedSink { is_direct: false, ..sink(none()) }, "fc fc -c f"),
-        (KeyedSink { is_direct: false, ..sink(undecided(11, true)) }, "f f - f"),
+        (CopyFacts { compares: false, ..sink(none()) }, "D D - f"),
+        (CopyFacts { is_direct: false, ..sink(none()) }, "fc fc -c f"),
+        (CopyFacts { is_direct: false, ..sink(undecided(11, true)) }, "f f - f"),
     ] {
         assert_eq!(outcomes(&none(), std::slice::from_ref(&sink)), expected, "{sink:?}");
     }
@@ -100,7 +103,7 @@ fn the_advice_allows_the_deletes_that_the_copies_need() {
 #[test]
 fn a_change_stays_open_until_every_sink_is_equal() {
     let equal = sink(Review { settled: 12, ..Review::default() });
-    let other = KeyedSink { name: "lake".to_owned(), ..sink(Review::default()) };
+    let other = CopyFacts { name: "lake".to_owned(), ..sink(Review::default()) };
     let assessment = assess(&record(Certain), &Review::default(), &[equal.clone(), other]);
     assert_eq!(assessment.settlement, None);
     assert_eq!(
@@ -120,9 +123,8 @@ fn an_equal_copy_does_not_close_a_change_that_files_lack() {
         (Possible, 9, true, "-"),
         (Certain, 10, true, "-"),
     ] {
-        let sinks = vec![sink(Review::settled(10))];
-        let logs = vec![ChangeLog { name: "lake".to_owned(), is_direct, ..ChangeLog::default() }];
-        let facts = TableFacts { record: record(certainty), is_mirror: false, own: Review::sent(sent), sinks, logs };
+        let copies = vec![sink(Review::settled(10)), CopyFacts { is_direct, ..log() }];
+        let facts = TableFacts { record: record(certainty), own: Review::sent(sent), copies, ..TableFacts::default() };
         let result = facts.assess();
         assert_eq!((shown(&result), result.settlement.is_some()), (expected, expected == "-"), "{facts:?}");
     }
@@ -133,7 +135,7 @@ fn an_unrepaired_risk_degrades_files_and_a_reload_leaves_only_its_lost_history()
     use ChangeSubject::{Cascade, Converted, Gap};
 
     let added = || ChangeSubject::AddedColumn("a".into());
-    for (subjects, is_reloaded_after_gap, expected) in [
+    for (subjects, resends_after_gap, expected) in [
         ([Cascade, Converted], true, "D"),
         ([added(), Converted], true, "D"),
         ([added(), Gap], true, "-"),
@@ -143,14 +145,13 @@ fn an_unrepaired_risk_degrades_files_and_a_reload_leaves_only_its_lost_history()
         let change = |(revision, subject)| Change { revision, ..Change::new(Likely, subject, "it moved") };
         let record =
             TableRecord { changes: (1..).zip(subjects.clone()).map(change).collect(), ..TableRecord::default() };
-        let logs =
-            vec![ChangeLog { name: "lake".to_owned(), is_direct: true, is_reloaded_after_gap, ..ChangeLog::default() }];
+        let source = SourceFacts { resends_after_gap, ..SourceFacts::default() };
 
-        let assessment = TableFacts { record, logs, ..TableFacts::default() }.assess();
+        let assessment = TableFacts { record, source, copies: vec![log()], ..TableFacts::default() }.assess();
 
         assert_eq!(shown(&assessment), expected, "{subjects:?}");
         assert_eq!(assessment.settlement.is_some(), expected == "-", "{subjects:?}");
-        let is_reloaded = is_reloaded_after_gap && subjects.contains(&Gap);
+        let is_reloaded = resends_after_gap && subjects.contains(&Gap);
         assert_eq!(assessment.lost_history.len(), usize::from(is_reloaded), "{subjects:?}");
     }
 }

@@ -128,7 +128,7 @@ fn simulate(mut world: World, seconds: u32, odds: u64) -> Vec<Command> {
 
 fn waits_for_user(world: &World, table: &str) -> bool {
     let mut reports = world.worker.shown.logs.iter().flat_map(|logs| logs.values()).flatten();
-    reports.any(|report| report.kind == ChangeLog::NEEDS_RESYNC && report.table.as_deref() == Some(table))
+    reports.any(|report| report.kind == NeedsUser::KIND && report.table.as_deref() == Some(table))
 }
 
 /// Runs until the worker has nothing more to do.

@@ -29,7 +29,7 @@ pub use levada_monitor::{
 };
 pub use levada_pipelines::v1::*;
 pub use levada_reconciler::{
-    ChangeLog, ChangedTable, CopyFreshness, Flow, MomentTable, Reason, SinkMoment, Stage, TableStanding, TableStatus,
+    ChangedTable, CopyFreshness, Flow, MomentTable, NeedsUser, Reason, SinkMoment, Stage, TableStanding, TableStatus,
 };
 pub(crate) use log::{GroupDetails, GroupSummary, LagSeries, MovedOffsets, ProducedRecords};
 pub use views::{OutdatedWorker, PipelineSql, ViewRows};

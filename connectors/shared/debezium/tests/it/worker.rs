@@ -33,22 +33,21 @@ impl Pipeline {
     pub(crate) fn facts(&self, table: usize) -> Option<TableFacts> {
         let ((own, review), gap_end_offset) = (self.reviews[table].clone(), self.targets[table].gap_end_offset);
         let obstacle = self.targets[table].stop.as_ref().map(|_| Obstacle::Stopped);
-        let sinks = vec![KeyedSink {
+        let copies = vec![CopyFacts {
             name: SINK.to_owned(),
             is_direct: true,
             compares: true,
-            fills_constants: false,
             review,
             gap_end_offset,
             obstacle,
-            consent: Consent::Nothing,
+            ..CopyFacts::default()
         }];
         Some(TableFacts {
             record: self.source.stored.records.get(TABLES[table])?.clone(),
-            is_mirror: true,
+            source: SourceFacts { replaces_copies: true, ..SourceFacts::default() },
             own,
-            sinks,
-            logs: Vec::new(),
+            copies,
+            ..TableFacts::default()
         })
     }
 }
@@ -165,12 +164,18 @@ impl Worker {
         self.schedule.observe(SOURCE, steps);
         let Some(batch) = self.schedule.next(SOURCE, |_| true, now).filter(|_| self.jobs.is_empty()) else { return };
         let check = batch.check.as_ref();
-        let limit = DeleteLimit::new(None, check.is_some_and(|check| check.has_lost_rows));
+        let limit = check.and_then(|check| check.repair).map(Deletes::limit).unwrap_or_default();
         for table in batch.tables().iter().map(|name| index_of(name)) {
             if check.is_none() {
                 pipeline.source.send_again(table, None, false);
             }
-            self.jobs.push(Job::new(pipeline, table, check.is_none(), check.map(|check| check.repairs), limit));
+            self.jobs.push(Job::new(
+                pipeline,
+                table,
+                check.is_none(),
+                check.map(|check| check.repair.is_some()),
+                limit,
+            ));
         }
         if check.is_none() {
             self.schedule.requested_rows(&batch);
@@ -200,7 +205,7 @@ impl Worker {
         self.freshness.observe(&self.sample, &positions.collect::<Vec<_>>(), true, now_ms);
         let source_as_of_ms = pipeline.source.probe(&pipeline.database);
         let facts = (0..TABLES.len()).filter_map(|table| pipeline.facts(table));
-        let copies = facts.map(|facts| mirror_copy(&facts, &facts.sinks[0], vec![facts.record.topic.clone()]));
+        let copies = facts.map(|facts| mirror_copy(&facts, &facts.copies[0], vec![facts.record.topic.clone()]));
         self.sample = Sample { source_as_of_ms, upstream_waits: false, copies: copies.collect() };
         let copies = self.freshness.report(SINK, None, 0, now_ms, &WallClock::new(0));
         copies.into_iter().map(|copy| copy.standing.complete_until_ms).collect()

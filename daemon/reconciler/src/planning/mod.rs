@@ -1,0 +1,44 @@
+//! Decides how a table's copies are repaired, or why a user has to decide (invariant 15).
+//!
+//! **Begin at `planner.rs`.** Its function `plan` has the reasons to ask the user first, and the limits on deletes.
+//!
+//! For example, a `TRUNCATE` of one partition empties a part of `orders`, and the database logs no row for that:
+//!
+//! | File | Question | For `orders` in a change log |
+//! |---|---|---|
+//! | `facts.rs` | What is known of the table and its copies? | A change has removed rows, and the log lacks it. |
+//! | `diagnosis.rs` | Which copies are out of date, and which only may be? | The log is out of date. |
+//! | `method.rs` | What is the mildest repair that corrects them? | The table has a key, so only the differences are sent. |
+//! | `planner.rs` | May the worker do that, and what may it delete? | It may, if every consumer agrees. The change explains any number of deletes. |
+//! | `steps.rs` | What has to run? | One comparison that repairs |
+//! | `wording.rs` | What do users read? | The table "may be out of date until it is compared". |
+//!
+//! `assessment.rs` combines these for one table. Only `wording.rs` and `needs_user.rs` have sentences about a decision.
+//!
+//! # Three kinds of copy
+//! | Copy | What it keeps | How it is repaired |
+//! |---|---|---|
+//! | A mirror's copy | The current rows, by key | The source sends all rows again, and a comparison corrects what remains. |
+//! | A change log | Every event | By key if that is possible, and otherwise by a truncation and all rows |
+//! | A plain copy, without a preset | The current rows, by key | By key, once a comparison has found that it differs |
+
+mod assessment;
+mod diagnosis;
+mod facts;
+mod method;
+mod needs_user;
+mod planner;
+mod steps;
+mod wording;
+
+pub use assessment::Assessment;
+pub(crate) use facts::Loss;
+#[cfg(test)]
+pub(crate) use facts::MAX_INCONCLUSIVE;
+pub use facts::{CopyFacts, Obstacle, SourceFacts, TableFacts};
+pub(crate) use method::MAX_FAILED_REPAIRS;
+pub use needs_user::{AUTOMATIC_RESYNC_KEY, NeedsUser, TruncationReason, repair_with_limit};
+pub use planner::Deletes;
+pub(crate) use planner::{Repair, Trigger, audit_deletes, check_resend, limits_logs, plan, request_deletes_any};
+pub(crate) use steps::Cause;
+pub use steps::{Check, Step};
