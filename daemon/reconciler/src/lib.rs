@@ -3,6 +3,15 @@
 //! The worker gathers the [`Pipeline`] of a source, passes it to the [`Reconciler`], and executes the [`Command`]s that
 //! it gets. Slow commands run in the background, and their [`Response`]s go into a later step.
 //!
+//! | Module | Job |
+//! |---|---|
+//! | `pipeline`, `reports` | The input: connectors, tables, and what is reported about them |
+//! | `planning` | Decides whether a table may be repaired, how, and what that may delete |
+//! | `execution` | Schedules and follows comparisons, repairs, resynchronizations and audits |
+//! | `completeness`, `standing` | Prove up to which time each copy is complete, and say why it is not |
+//! | `audit_state`, `periods` | What is stored of audits and of past times |
+//! | `query` | Generates the views of a change log |
+//!
 //! | Type | Role |
 //! |---|---|
 //! | `TableRecord` | The changes without row events that a source has stored in its offsets |
@@ -13,7 +22,7 @@
 //! | [`Refill`] | The rows that are on their way to a change log again |
 //! | [`Report`], [`TableIndex`] | Something that is wrong with a connector, and which tables that concerns |
 //! | [`TableStanding`] | Whether a table flows, whether it is right and complete, and why not. Begin at `standing/mod.rs`. |
-//! | [`Audits`], [`Budget`] | The comparisons that run without a cause. Begin at `audit/mod.rs`. |
+//! | [`Audits`], [`Budget`] | The comparisons that run without a cause. Begin at `execution/audit/mod.rs`. |
 //! | [`Freshness`] | The proof of the time up to which each copy is complete |
 //! | [`Roster`], [`SinkMoment`] | The commit of the database that a change log's tables show together |
 //! | [`CompletePeriods`] | The past times for which a change log has the right rows |
@@ -45,81 +54,39 @@
 //! A comparison covers the revision that its table had before it began. So no result depends on a clock, and since records,
 //! reviews and refills are stored, any worker can continue after a crash. `tests/simulation` crashes after each command.
 
-mod absence;
-mod application;
-mod audit;
 mod audit_state;
-mod cause;
-mod changed_table;
-mod closing;
-mod command;
-mod comparison;
-mod conditions;
-mod consumers;
-mod doubt_signals;
-mod dropped;
-mod evidence;
-mod forecast;
-mod freshness;
-mod machine;
-mod moment;
-mod new_target;
-mod open_refills;
+mod completeness;
+mod execution;
 mod periods;
 mod pipeline;
-mod plan;
 mod planning;
 mod query;
-mod refill;
-mod refilling;
-mod rejection;
-mod report;
-mod resumption;
-mod run;
-mod sampling;
-mod schedule;
-mod signal;
+mod reports;
 mod standing;
-mod status;
-mod survey;
-mod table_index;
 #[cfg(test)]
 mod tests;
-mod turn;
-mod wall_clock;
 
 pub use audit_state::{
     AuditOrder, AuditResult, AuditTask, Audits, Budget, Differences, Finding, ListedTable, RowsFinding, TableAudit,
 };
-pub use cause::{Cause, CauseKind};
-pub use changed_table::{ChangedTable, OutdatedCopy};
-pub use closing::Dismissal;
-pub use command::{Command, CompareRequest, Compared, Publication, ReceiptRead, Response, Ticket};
-pub use comparison::Baseline;
-pub use consumers::Readers;
-pub use forecast::forecast;
-pub use freshness::{CopyFreshness, CopySample, Freshness, Sample, SinkPosition, Stage};
-pub use machine::Reconciler;
-pub use moment::{MomentError, MomentTable, Roster, SinkMoment, TopicState};
+pub use completeness::{
+    CopyFreshness, CopySample, Freshness, LastEqual, MomentError, MomentTable, Roster, Sample, Samples, SinkFacts,
+    SinkMoment, Stage, TableStatus, TopicState, WallClock, mirror_copy,
+};
+pub use execution::{
+    Baseline, Batch, Command, CompareRequest, Compared, Dismissal, Interruption, InvalidRequest, MAX_LOG_REPORTS,
+    Publication, Receipt, ReceiptRead, Reconciler, Rejection, Response, ResyncRequest, ResyncSignal, ResyncSink,
+    ResyncTable, RunPhase, RunReport, Schedule, StoppedRepair, Ticket,
+};
 pub use periods::{CompletePeriods, CompleteTimes, Proof, Sighting, TablePeriods, UnknownTime, rfc_3339};
 pub use pipeline::{
-    Application, Connector, Halt, MAX_NOTED_TABLES, PartitionPosition, Pipeline, Positions, Role, Sink, SinkGaps,
-    Source, Subscription,
+    Application, Connector, Halt, LogRepairs, MAX_NOTED_TABLES, PartitionPosition, Pipeline, Positions, Refill,
+    RefillStage, RefilledTable, Role, Sink, SinkGaps, SinkPosition, Source, Subscription,
 };
-pub use plan::{ResyncRequest, ResyncSink, ResyncTable, RunPhase, RunReport, StoppedRepair};
 pub use planning::{
-    AUTOMATIC_RESYNC_KEY, Assessment, Check, CopyFacts, Deletes, NeedsUser, Obstacle, SourceFacts, Step, TableFacts,
-    TruncationReason, repair_with_limit,
+    AUTOMATIC_RESYNC_KEY, Assessment, ChangedTable, Check, CopyFacts, Deletes, NeedsUser, Obstacle, OutdatedCopy,
+    Readers, SourceFacts, Step, TableFacts, TruncationReason, forecast, repair_with_limit,
 };
 pub use query::{Extent, FileFormat, FolderFormat, LogFolder, LogQuery, Past, Query};
-pub use refill::{LogRepairs, Refill, RefillStage, RefilledTable};
-pub use rejection::{Interruption, InvalidRequest, Rejection};
-pub use report::{Report, Subject};
-pub use sampling::{Samples, mirror_copy};
-pub use schedule::{Batch, Schedule};
-pub use signal::{Receipt, ResyncSignal};
+pub use reports::{Cause, CauseKind, Feed, Report, Subject, TableIndex, is_usual_topic, usual_topic};
 pub use standing::{Content, Flow, Reason, TableStanding, condition, is_loss};
-pub use status::{LastEqual, SinkFacts, TableStatus};
-pub use survey::MAX_LOG_REPORTS;
-pub use table_index::{Feed, TableIndex, is_usual_topic, usual_topic};
-pub use wall_clock::WallClock;

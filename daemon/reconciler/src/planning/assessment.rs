@@ -1,6 +1,7 @@
 //! Combines all that follows from a table's facts: its steps, its reports, and the changes that need nothing more.
 
 use super::{
+    changed_table::ChangedTable,
     diagnosis::{Condition, Diagnosis},
     facts::{CopyFacts, Loss, TableFacts, last_revision},
     needs_user::NeedsUser,
@@ -8,7 +9,6 @@ use super::{
     steps::{Step, Steps},
     wording::{self, Wording},
 };
-use crate::changed_table::ChangedTable;
 use levada_connector_api::Diagnostic;
 use levada_table_sync::{
     RestoreSuspicion, Review, SuspicionKind,

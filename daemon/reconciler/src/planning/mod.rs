@@ -13,7 +13,8 @@
 //! | `steps.rs` | What has to run? | One comparison that repairs |
 //! | `wording.rs` | What do users read? | The table "may be out of date until it is compared". |
 //!
-//! `assessment.rs` combines these for one table. Only `wording.rs` and `needs_user.rs` have sentences about a decision.
+//! `consumers.rs` gathers the facts, including what a table's consumers allow, and `assessment.rs` combines the results.
+//! Only `wording.rs` and `needs_user.rs` have sentences about a decision.
 //!
 //! # Three kinds of copy
 //! | Copy | What it keeps | How it is repaired |
@@ -22,9 +23,14 @@
 //! | A change log | Every event | By key if that is possible, and otherwise by a truncation and all rows |
 //! | A plain copy, without a preset | The current rows, by key | By key, once a comparison has found that it differs |
 
+pub(crate) mod application;
 mod assessment;
+mod changed_table;
+pub(crate) mod conditions;
+mod consumers;
 mod diagnosis;
 mod facts;
+mod forecast;
 mod method;
 mod needs_user;
 mod planner;
@@ -32,10 +38,14 @@ mod steps;
 mod wording;
 
 pub use assessment::Assessment;
+pub use changed_table::{ChangedTable, OutdatedCopy};
+pub use consumers::Readers;
+pub(crate) use consumers::{Consumers, ReaderListing};
 pub(crate) use facts::Loss;
 #[cfg(test)]
 pub(crate) use facts::MAX_INCONCLUSIVE;
 pub use facts::{CopyFacts, Obstacle, SourceFacts, TableFacts};
+pub use forecast::forecast;
 pub(crate) use method::MAX_FAILED_REPAIRS;
 pub use needs_user::{AUTOMATIC_RESYNC_KEY, NeedsUser, TruncationReason, repair_with_limit};
 pub use planner::Deletes;

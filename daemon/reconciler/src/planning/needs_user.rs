@@ -1,4 +1,5 @@
-//! The reasons why a user has to decide on a repair, each with its sentence. `planner.rs` says when each one holds.
+//! The reasons why a user has to decide on a repair, each with its sentence. `planner.rs` says when each one holds,
+//! apart from the objections of a table's consumers, which it gets from `consumers.rs`.
 
 use levada_connector_api::{DiagnosticKind, Remedy};
 use levada_table_sync::kinds;

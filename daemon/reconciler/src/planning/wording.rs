@@ -1,13 +1,13 @@
 //! Renders the decision on a table as the reports that users read. Nothing here changes what the worker does.
 
 use super::{
+    changed_table::ChangedTable,
     diagnosis::{Condition, Diagnosis, SuspectedRestore, needs_only_repair},
     facts::{CopyFacts, Obstacle, TableFacts, is_overdue, last_revision},
     method::is_key_sufficient,
     needs_user::NeedsUser,
     planner::{Repair, request_deletes_any},
 };
-use crate::changed_table::ChangedTable;
 use levada_connector_api::Diagnostic;
 use levada_table_sync::{
     Revision,

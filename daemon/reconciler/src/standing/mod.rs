@@ -2,7 +2,7 @@
 //! (invariant 11).
 //!
 //! 1. Each piece of evidence becomes a [`Reason`]. `reports.rs` does that for reports, and is the only file that reads
-//!    their kinds for this. The crate's `evidence.rs` does it for all other facts.
+//!    their kinds for this. `completeness/evidence.rs` does it for all other facts.
 //! 2. [`Freshness::observe`](crate::Freshness::observe) proves up to which time the sink has committed the source's
 //!    changes. That time does not advance while the table has a [doubt](TableStanding::doubt).
 //! 3. [`TableStanding::of`] combines both. A table is *complete* until that time, unless a reason says that it lacks rows.
@@ -29,8 +29,8 @@
 //! For a fact that needs no message and no remedy:
 //!
 //! 1. Add it to [`Sink`](crate::Sink) or [`Source`](crate::Source), and set it in `daemon/monitor/src/repair/facts.rs`.
-//! 2. Return a reason for it from this crate's `evidence.rs`.
-//! 3. If no reason fits, add one to `reason.rs`, with its effect and its explanation. Map it in `moment/model.rs`, and list
+//! 2. Return a reason for it from `completeness/evidence.rs`.
+//! 3. If no reason fits, add one to `reason.rs`, with its effect and its explanation. Map it in `completeness/moment/model.rs`, and list
 //!    it in `openapi.yaml`.
 //!
 //! In both cases, add the evidence to `daemon/monitor/src/monitor/decide/evidence/tests/agreement.rs`. That property test

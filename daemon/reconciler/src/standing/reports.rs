@@ -1,7 +1,7 @@
 //! What a report means for the tables that it names. No other file reads a report's kind to decide that.
 
 use super::reason::Reason;
-use crate::report::Report;
+use crate::reports::Report;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Severity, TableCondition};
 use levada_table_sync::{
     kinds::{RESYNCHRONIZING, TABLE_INCOMPLETE},

@@ -5,8 +5,9 @@ use super::{
     world::{Preset, World},
 };
 use crate::{
-    Application, NeedsUser, Pipeline, application,
-    consumers::{Consumers, ReaderListing},
+    Application, NeedsUser, Pipeline,
+    execution::refilling,
+    planning::{Consumers, ReaderListing},
 };
 use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::change::{Certainty, Change, LogRepair};
@@ -53,7 +54,7 @@ fn the_gap_of_an_application_causes_one_read() {
     pipeline.applications[0].gaps.insert("gap".to_owned(), pipeline.records[0].topic.clone());
     assert!(has_gap(&pipeline));
 
-    let mut refills = application::refills(&Consumers::of(&pipeline), "run", &pipeline.records);
+    let mut refills = refilling::of_applications(&Consumers::of(&pipeline), "run", &pipeline.records);
     refills[0].sent(&[]);
     pipeline.repairs.get_or_insert_default().refills = refills;
     assert!(!has_gap(&pipeline));

@@ -398,7 +398,7 @@ fn a_cautious_request_accepts_no_hazard_and_keeps_to_the_limit() {
 
 /// The hazard of the first table, and whether the worker repairs it by itself.
 fn hazard_and_repair(pipeline: &Pipeline) -> (Option<NeedsUser>, bool) {
-    let facts = crate::consumers::Consumers::of(pipeline).facts(&pipeline.records[0]);
+    let facts = planning::Consumers::of(pipeline).facts(&pipeline.records[0]);
     (planning::plan(&facts, planning::Trigger::Request).err(), facts.assess().report.is_automatic)
 }
 
@@ -430,7 +430,7 @@ fn no_migration_explains_the_extra_rows_of_a_copy_until_its_doubt_is_resolved() 
         let name = pipeline.review_name(&pipeline.records[0]);
         pipeline.source.connector.reviews.extend([(name, Review::settled(settled))]);
 
-        let steps = crate::consumers::Consumers::of(&pipeline).facts(&pipeline.records[0]).assess().steps;
+        let steps = planning::Consumers::of(&pipeline).facts(&pipeline.records[0]).assess().steps;
         assert_eq!(steps[0].check.as_ref().unwrap().repair == Some(Deletes::Any), settled == 5, "{preset:?}");
 
         let has_withdrawal = step(&pipeline).iter().any(|command| matches!(command, Command::Signal { .. }));
@@ -456,7 +456,7 @@ fn a_question_about_extra_rows_reaches_the_source_and_outlasts_a_migration() {
             change.log_repair = Some(LogRepair::Compare);
         }
 
-        let steps = crate::consumers::Consumers::of(&pipeline).facts(&pipeline.records[0]).assess().steps;
+        let steps = planning::Consumers::of(&pipeline).facts(&pipeline.records[0]).assess().steps;
         assert_eq!(steps[0].check.as_ref().unwrap().repair, Some(Deletes::OnePercent), "{preset:?}");
 
         let expected = RestoreSuspicion { kind: SuspicionKind::ExtraRows, table: "a".to_owned(), revision: 10 };

@@ -4,7 +4,7 @@ use super::{
     change_log::planned,
     world::{Preset, World},
 };
-use crate::{consumers::Consumers, new_target::adopt_gaps, *};
+use crate::{execution::adopt_gaps, planning::Consumers, *};
 use levada_table_sync::change::ChangeSubject;
 use levada_table_sync::{
     Review,

@@ -2,7 +2,7 @@
 //! clocks. [`World`] asserts that no command closes a gap early or truncates a table without need or consent.
 
 use super::world::{KEYLESS, Preset, SINKS, SOURCE, TABLES, World};
-use crate::{consumers::Consumers, *};
+use crate::{planning::Consumers, *};
 use levada_table_sync::{StreamGap, Unlogged};
 use std::time::Duration;
 

@@ -1,0 +1,239 @@
+//! Chooses a sink's cut, and judges each of its tables at that cut.
+
+use super::{MomentTable, SinkMoment};
+use crate::standing::Reason;
+use levada_table_sync::consistency::{self, Cut, Moment, Step};
+use std::collections::BTreeMap;
+
+/// An existing topic of a sink.
+#[derive(Clone, Debug, Default)]
+pub struct TopicState {
+    /// Its id, if that is known.
+    pub id: Option<String>,
+    /// The offset below which the sink's target has its records.
+    pub committed: i64,
+    /// Whether it has ever had a record.
+    pub has_records: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Member {
+    table: String,
+    /// The lowest end offset at which a cut has all its rows, or why none has.
+    floor: Result<i64, Reason>,
+}
+
+/// The tables of one source in one sink, at the time of a request.
+#[derive(Clone, Debug, Default)]
+pub struct Roster {
+    source: String,
+    sink: String,
+    /// The tables that have a topic of their own, by that topic.
+    members: BTreeMap<String, Member>,
+    /// The other tables.
+    outsiders: Vec<(String, Reason)>,
+    topics: BTreeMap<String, TopicState>,
+}
+
+impl Roster {
+    /// `topics` has to be older than the facts of the tables, so that these know of any gap below its offsets.
+    pub(crate) fn new(source: &str, sink: &str, topics: BTreeMap<String, TopicState>) -> Self {
+        Self { source: source.to_owned(), sink: sink.to_owned(), topics, ..Self::default() }
+    }
+
+    /// Adds a table, with the `topics` that may have its rows.
+    pub(crate) fn add(&mut self, table: &str, topics: &[String], floor: Result<i64, Reason>) {
+        match topics {
+            [topic] if !self.members.contains_key(topic) => {
+                self.members.insert(topic.clone(), Member { table: table.to_owned(), floor });
+            }
+            _ => self.outsiders.push((table.to_owned(), floor.err().unwrap_or(Reason::Unverified))),
+        }
+    }
+
+    /// Whether the sink's offsets cover the next cut. A table that is out of step, or that is still writing its way to its
+    /// floor, holds up no other.
+    pub fn accepts(&self, step: Step<'_>) -> bool {
+        step.is_covered(|topic, id, end_offset| {
+            let Some((member, state)) = self.members.get(topic).zip(self.topics.get(topic)) else { return true };
+
+            let is_former_topic = id.zip(state.id.as_ref()).is_some_and(|(listed, own)| listed != own);
+            let has_caught_up = member.floor.is_ok_and(|floor| floor <= state.committed);
+            is_former_topic || !has_caught_up || end_offset <= state.committed
+        })
+    }
+
+    /// Notes the topics that a cut after the chosen one calls out of step. Their rows were sent again, perhaps because the
+    /// earlier ones were wrong, and that may have begun and ended between two samples.
+    pub fn note_later_doubts(&mut self, doubts: BTreeMap<String, consistency::Reason>) {
+        for (topic, reason) in doubts {
+            if let Some(member) = self.members.get_mut(&topic) {
+                member.floor = member.floor.and(Err(reason.into()));
+            }
+        }
+    }
+
+    /// The moment at `cut`. A sink of current tables has `reported` it.
+    pub fn moment(&self, cut: &Cut, reported: Option<&Moment>) -> SinkMoment {
+        let mut tables = Vec::new();
+        for (topic, member) in &self.members {
+            let table = match self.end_offset(topic, member, cut, reported) {
+                Ok(end) => MomentTable { table: member.table.clone(), end_offset: Some(end), ..MomentTable::default() },
+                Err(reason) => MomentTable::out_of_step(&member.table, reason),
+            };
+            tables.push(MomentTable {
+                topic: Some(topic.clone()),
+                topic_id: self.topics.get(topic).and_then(|state| state.id.clone()),
+                newer_columns: cut.tables.get(topic).map(|listed| listed.exceptions.clone()).unwrap_or_default(),
+                ..table
+            });
+        }
+
+        tables.extend(self.outsiders.iter().map(|(table, reason)| MomentTable::out_of_step(table, *reason)));
+        tables.sort_by(|one, other| one.table.cmp(&other.table));
+
+        let snapshot_time_ms = reported.map(|moment| moment.snapshot_time_ms);
+        SinkMoment {
+            sink: self.sink.clone(),
+            source: self.source.clone(),
+            position: cut.position.clone(),
+            database_time_ms: cut.time_ms,
+            snapshot_time_ms,
+            timestamp: snapshot_time_ms.map(SinkMoment::literal),
+            tables,
+        }
+    }
+
+    /// The end of a table's topic at `cut`, if its target shows the table as it was then.
+    fn end_offset(&self, topic: &str, member: &Member, cut: &Cut, reported: Option<&Moment>) -> Result<i64, Reason> {
+        if let Some(listed) = cut.tables.get(topic).and_then(|listed| listed.reason) {
+            // A cut still calls a table unread when its read has failed.
+            let stop = member.floor.err().filter(|reason| reason.stops_table());
+            return Err(stop.unwrap_or(listed.into()));
+        }
+        let floor = member.floor?;
+        if let Some(reason) = reported.and_then(|moment| moment.left_out.get(topic)) {
+            return Err((*reason).into());
+        }
+
+        // A cut does not list a table that its source has yet to find. A sink of current tables holds none of its records back.
+        let state = self.topics.get(topic);
+        let end_offset = if cut.offsets.contains_key(topic) {
+            cut.end_offset(topic, state.and_then(|state| state.id.as_ref())).ok_or(Reason::CatchingUp)?
+        } else if reported.is_some() && state.is_some_and(|state| state.has_records) {
+            return Err(Reason::CatchingUp);
+        } else {
+            0
+        };
+
+        // A task reports its moment before it commits the group's offsets.
+        let is_written =
+            end_offset == 0 || state.is_some_and(|state| reported.is_some() || end_offset <= state.committed);
+        if end_offset < floor || !is_written {
+            return Err(Reason::CatchingUp);
+        }
+        Ok(end_offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        completeness::moment::{Floor, Floors},
+        standing::TableStanding,
+    };
+    use levada_table_sync::consistency::{Chain, LeftOut};
+    use serde_json::json;
+
+    type Outcome = Result<i64, Reason>;
+
+    /// Cuts 1 to 3 end both topics at 10, 20 and 30. The source reads `b` at the second if it `is_read`.
+    fn chain(is_read: bool) -> Chain {
+        let mut chain = Chain::default();
+        for sequence in 1..=3 {
+            let reason = (is_read && sequence == 2).then_some("copying");
+            let cut = json!({
+                "sequence": sequence,
+                "is_full": sequence == 1,
+                "offsets": {"a": sequence * 10, "b": sequence * 10},
+                "topic_ids": {"a": "first", "b": "first"},
+                "tables": {"b": {"reason": reason}},
+            });
+            chain.push(sequence, 0, cut.to_string().as_bytes());
+        }
+        chain
+    }
+
+    /// The sink has committed all of `a`, and `b` up to `committed`.
+    fn roster(floor: Outcome, committed: i64, id: &str) -> Roster {
+        let state = |id: &str, committed| TopicState { id: Some(id.to_owned()), committed, has_records: true };
+        let topics = [("a".to_owned(), state("first", 31)), ("b".to_owned(), state(id, committed))];
+
+        let mut roster = Roster::new("shop", "lake", topics.into());
+        roster.add("a", &["a".to_owned()], Ok(0));
+        roster.add("b", &["b".to_owned()], floor);
+        roster
+    }
+
+    fn outcomes(roster: &Roster, mut chain: Chain, reported: Option<&Moment>) -> Vec<Outcome> {
+        chain.advance(|step| roster.accepts(step));
+
+        let tables = roster.moment(chain.reached().unwrap(), reported).tables;
+        tables.into_iter().map(|table| table.end_offset.ok_or_else(|| table.out_of_step.unwrap())).collect()
+    }
+
+    #[test]
+    fn the_slowest_table_in_step_decides_the_cut_and_no_other_holds_it_back() {
+        for (floor, committed, id, expected) in [
+            (Ok(0), 25, "first", [Ok(20), Ok(20)]),
+            (Ok(22), 25, "first", [Ok(20), Err(Reason::CatchingUp)]),
+            (Ok(28), 25, "first", [Ok(30), Err(Reason::CatchingUp)]),
+            (Err(Reason::Stopped), 5, "first", [Ok(30), Err(Reason::Stopped)]),
+            (Ok(0), 5, "second", [Ok(30), Err(Reason::CatchingUp)]),
+        ] {
+            assert_eq!(outcomes(&roster(floor, committed, id), chain(false), None), expected, "{floor:?} {id}");
+        }
+    }
+
+    #[test]
+    fn the_source_and_the_sink_can_each_name_a_table() {
+        assert_eq!(outcomes(&roster(Ok(0), 15, "first"), chain(true), None), [Ok(20), Err(Reason::Snapshot)]);
+
+        let mut sound = roster(Ok(0), 31, "first");
+        let reported = Moment { left_out: [("b".to_owned(), LeftOut::Stopped)].into(), ..Moment::default() };
+        assert_eq!(outcomes(&sound, chain(false), Some(&reported)), [Ok(30), Err(Reason::Stopped)]);
+
+        sound.note_later_doubts([("b".to_owned(), consistency::Reason::Resynchronizing)].into());
+        assert_eq!(outcomes(&sound, chain(false), None), [Ok(30), Err(Reason::Repair)]);
+    }
+
+    #[test]
+    fn a_current_table_with_records_is_out_of_step_at_a_cut_that_does_not_list_it() {
+        let cut: Cut = serde_json::from_value(json!({"offsets": {"a": 30}})).unwrap();
+        let of_b = |reported: Option<&Moment>| roster(Ok(0), 31, "first").moment(&cut, reported).tables[1].out_of_step;
+
+        assert_eq!(of_b(Some(&Moment::default())), Some(Reason::CatchingUp));
+        assert_eq!(of_b(None), None, "a view leaves the later records out");
+    }
+
+    #[test]
+    fn a_floor_rises_only_after_a_doubt_or_a_change() {
+        let table = "t".to_owned();
+        let mut floors = Floors::default();
+        let mut observe = |doubt: Option<Reason>, revision, end_offset| {
+            let standing = TableStanding::of(doubt, None);
+
+            floors.observe([(&table, standing.clone(), Floor { revision, end_offset })].into_iter());
+            assert!(floors.of("t", &standing, revision + 1).is_err());
+            floors.of("t", &standing, revision)
+        };
+
+        assert_eq!(observe(None, 0, 10), Ok(10));
+        assert_eq!(observe(None, 0, 20), Ok(10));
+        assert_eq!(observe(Some(Reason::Repair), 0, 30), Err(Reason::Repair));
+        assert_eq!(observe(None, 0, 35), Ok(35));
+        assert_eq!(observe(None, 1, 40), Ok(40));
+        assert_eq!(observe(None, 1, 2), Ok(2), "the topic was recreated");
+    }
+}

@@ -1,0 +1,7 @@
+//! The work that only change logs need: finding their gaps, and following the rows that close them.
+
+pub(crate) mod absence;
+pub(crate) mod dropped;
+pub(crate) mod new_target;
+pub(crate) mod refilling;
+pub(crate) mod resumption;

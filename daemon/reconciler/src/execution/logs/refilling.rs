@@ -1,0 +1,167 @@
+//! Begins and follows the [`Refill`]s of a source, so that a change log's report ends only when the repair is in its
+//! target (invariant 17).
+
+use super::new_target;
+use crate::{
+    execution::{
+        command::ReceiptRead,
+        turn::{ReceiptPoll, Turn},
+    },
+    pipeline::{MAX_NOTED_TABLES, Refill, RefillStage, RefilledTable},
+    planning::{Consumers, application},
+};
+use levada_table_sync::{Review, TableRecord};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The pause between two reads of the receipt of an interrupted run.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Called before the run with this id requests the rows of `records`. Without a truncation, they close only the
+/// gaps of empty targets.
+pub(crate) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], truncates: bool) {
+    let pipeline = turn.pipeline;
+    let consumers = turn.consumers;
+
+    let mut by_sink = BTreeMap::<&str, BTreeMap<_, _>>::new();
+    for record in records.iter().filter(|record| consumers.why_ineffective(record).is_none()) {
+        let topic = (!pipeline.is_routed(record)).then(|| record.topic.clone());
+        for sink in consumers.logs(record) {
+            let table = RefilledTable { topic: topic.clone(), revision: record.revision };
+            by_sink.entry(sink.name()).or_default().insert(record.table.clone(), table);
+        }
+    }
+
+    // Any routed table may have had the records that a routed topic lacks.
+    let routed: Vec<_> = pipeline.captured().filter(|record| pipeline.is_routed(record)).collect();
+
+    let refills = &mut turn.repairs.refills;
+    for sink in &pipeline.sinks {
+        let Some(tables) = by_sink.remove(sink.name()) else { continue };
+
+        let mut topics: BTreeSet<_> = tables.values().filter_map(|table| table.topic.clone()).collect();
+        if !routed.is_empty() && routed.iter().all(|record| tables.contains_key(&record.table)) {
+            topics.extend(consumers.routed_topics());
+        }
+
+        let mut gaps = sink.gaps.refillable.clone();
+        for (id, table) in &sink.gaps.differences {
+            gaps.extend(tables.get(table).and_then(|table| Some((id.clone(), table.topic.clone()?))));
+        }
+        gaps.retain(|id, topic| (truncates || sink.gaps.empty_starts.contains_key(id)) && topics.contains(topic));
+
+        let is_read = |record: &&TableRecord| consumers.logs(record).any(|log| log.name() == sink.name());
+        let is_whole = truncates && pipeline.captured().filter(is_read).all(|one| tables.contains_key(&one.table));
+        let rewritten = sink.gaps.rewritable.iter().filter(|(_, source)| is_whole && *source == pipeline.name());
+        let findings = rewritten.map(|(id, _)| id.clone()).collect();
+
+        let sink = sink.name().to_owned();
+        refills.push(Refill { run: run.to_owned(), sink, tables, gaps, findings, stage: RefillStage::Reading });
+    }
+
+    if truncates {
+        refills.extend(of_applications(consumers, run, records));
+    }
+
+    // All refills of a source share one record. The gaps of those that are dropped stay open.
+    while refills.iter().map(|refill| refill.tables.len()).sum::<usize>() > MAX_NOTED_TABLES {
+        refills.remove(0);
+    }
+}
+
+/// The refills of the stream applications' gaps that a run's truncation of `records` ends.
+pub(crate) fn of_applications(consumers: &Consumers<'_>, run: &str, records: &[TableRecord]) -> Vec<Refill> {
+    let mut refills = Vec::new();
+    for application in &consumers.pipeline.applications {
+        for (id, topic) in &application.gaps {
+            let record = records.iter().find(|record| record.topic == *topic);
+            let Some(record) = record.filter(|record| consumers.why_ineffective(record).is_none()) else { continue };
+
+            let table = RefilledTable { topic: Some(topic.clone()), revision: record.revision };
+            refills.push(Refill {
+                run: run.to_owned(),
+                sink: application::refill_name(application),
+                tables: BTreeMap::from([(record.table.clone(), table)]),
+                gaps: BTreeMap::from([(id.clone(), topic.clone())]),
+                findings: Vec::new(),
+                stage: RefillStage::Reading,
+            });
+        }
+    }
+    refills
+}
+
+/// Notes that the source has sent the rows of a run, except those of the `unread` tables.
+pub(crate) fn sent(turn: &mut Turn<'_>, run: &str, unread: &[String]) {
+    for refill in turn.repairs.refills.iter_mut().filter(|refill| refill.run == run) {
+        refill.sent(unread);
+    }
+}
+
+/// What a worker knows about a source's refills, beyond what is stored.
+#[derive(Default)]
+pub(crate) struct Refilling {
+    /// When each run's rows were first known to be in the topics.
+    sent_at: BTreeMap<String, Duration>,
+    receipt: ReceiptPoll,
+}
+
+impl Refilling {
+    /// Follows a read that has outlived its run, as after a restart. Returns whether any refill is being read.
+    pub(crate) fn follow_read(&mut self, turn: &mut Turn<'_>, has_run: bool) -> bool {
+        let pipeline = turn.pipeline;
+        let is_reading = turn.repairs.refills.iter().any(Refill::is_reading);
+        if !is_reading || has_run || !pipeline.source.is_loaded {
+            // A receipt that was requested earlier says nothing about a later run.
+            self.receipt = ReceiptPoll::default();
+            return is_reading;
+        }
+
+        let server = pipeline.captured().last().map_or("", |record| &record.server);
+        let Some(ReceiptRead::Found(receipt)) = self.receipt.poll(turn, server, POLL_INTERVAL) else { return true };
+
+        // The source has lost any other request, so the causes of that one are due again.
+        turn.repairs.refills.retain(|refill| !refill.is_reading() || refill.run == receipt.id);
+
+        if receipt.done {
+            let tables = turn.repairs.refills.iter().filter(|refill| refill.is_reading()).flat_map(|one| &one.tables);
+            let read = tables.filter(|(name, _)| !receipt.unread.contains(name));
+            let reviews = read.map(|(name, table)| (name.clone(), Review::sent(table.revision))).collect();
+
+            turn.store_reviews(pipeline.name(), reviews);
+            for refill in turn.repairs.refills.iter_mut().filter(|refill| refill.is_reading()) {
+                refill.sent(&receipt.unread);
+            }
+        }
+        true
+    }
+
+    /// Compares the refills with the sinks' positions, and closes the gaps whose rows are written.
+    pub(crate) fn follow_writes(&mut self, turn: &mut Turn<'_>) {
+        let mut refills = std::mem::take(&mut turn.repairs.refills);
+        self.sent_at.retain(|run, _| refills.iter().any(|refill| refill.run == *run));
+
+        for refill in refills.iter_mut().filter(|refill| !refill.is_reading()) {
+            let sent_at = *self.sent_at.entry(refill.run.clone()).or_insert(turn.now);
+            let Some(sink) = turn.pipeline.sink(&refill.sink) else { continue };
+
+            // This step has already planned another read for the adopted gaps.
+            let known = refill.gaps.len();
+            new_target::adopt_gaps(refill, sink);
+            turn.is_outdated |= refill.gaps.len() > known;
+
+            let Some(positions) = sink.positions_after(sent_at) else { continue };
+            if refill.stage == RefillStage::Sent {
+                turn.commands.extend(new_target::truncate_empty_tables(refill, sink, positions));
+            }
+
+            let closed = refill.advance(&positions.committed());
+            turn.close_gaps(&refill.sink, closed);
+        }
+
+        refills.retain(|refill| !refill.tables.is_empty());
+        turn.repairs.refills = refills;
+    }
+}

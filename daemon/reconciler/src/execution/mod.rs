@@ -1,0 +1,40 @@
+//! Carries out what `planning` decides, and what users request. It is a state machine that returns commands.
+//!
+//! Begin at `Reconciler::step` in `machine.rs`, which does this for one source:
+//!
+//! 1. `survey.rs` has each changed table planned, and publishes the reports.
+//! 2. `schedule.rs` batches and paces the tables' steps.
+//! 3. `comparison.rs` follows a comparison or a repair by key, and `run.rs` the rows that the source sends again.
+//! 4. `logs` follows those rows until each change log has them.
+//! 5. `audit` compares other tables while nothing else runs.
+//!
+//! A user's resynchronization enters through `request.rs`, and a dismissal through `closing.rs`.
+
+mod audit;
+mod closing;
+mod command;
+mod comparison;
+mod doubt_signals;
+mod logs;
+mod machine;
+mod rejection;
+mod request;
+mod run;
+mod run_report;
+mod schedule;
+mod signal;
+mod survey;
+mod turn;
+
+pub use closing::Dismissal;
+pub use command::{Command, CompareRequest, Compared, Publication, ReceiptRead, Response, Ticket};
+pub use comparison::Baseline;
+#[cfg(test)]
+pub(crate) use logs::{new_target::adopt_gaps, refilling};
+pub use machine::Reconciler;
+pub use rejection::{Interruption, InvalidRequest, Rejection};
+pub use request::ResyncRequest;
+pub use run_report::{ResyncSink, ResyncTable, RunPhase, RunReport, StoppedRepair};
+pub use schedule::{Batch, Schedule};
+pub use signal::{Receipt, ResyncSignal};
+pub use survey::MAX_LOG_REPORTS;

@@ -1,0 +1,175 @@
+//! Assesses all tables of a source that may need something, and decides what is shown of them.
+
+use super::{
+    command::{Command, Publication},
+    logs::resumption,
+    turn::Turn,
+};
+use crate::{
+    pipeline::{Pipeline, Sink},
+    planning::{Assessment, ChangedTable, Consumers, Loss, NeedsUser, OutdatedCopy, Step},
+    query::LogQuery,
+};
+use levada_connector_api::{Diagnostic, Remedy};
+use levada_table_sync::{RestoreSuspicion, Review, TableRecord, kinds::FILES_MOVED};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+/// The reports on a source's change logs, which share one record (invariant 9).
+pub const MAX_LOG_REPORTS: usize = 300;
+
+/// Lines that need no action, each with its connector.
+pub(crate) type News = BTreeSet<(String, String)>;
+
+/// The note on the tables of a change log whose files the audit no longer finds.
+fn moved_files(pipeline: &Pipeline, log: &Sink) -> Option<(String, Diagnostic)> {
+    let mut tables = pipeline.audits.tables(log.name()).filter(|(_, audit)| audit.has_moved_files());
+    let (first, _) = tables.next()?;
+    let others = match tables.count() {
+        0 => String::new(),
+        count => format!(" and of {count} more tables"),
+    };
+
+    let note = Diagnostic::note(format!("files of {first}{others} were moved or deleted after they were written"))
+        .with_kind(FILES_MOVED)
+        .with_occurrence(pipeline.name())
+        .with_remedy(Remedy::levada("Unless a loader moves them, run", "verify", &[log.name()], &[]));
+    (!log.dismissals.contains(&note.id())).then(|| (log.name().to_owned(), note))
+}
+
+/// The assessments of one source's tables.
+#[derive(Default)]
+pub(crate) struct Survey {
+    pub tables: Vec<ChangedTable>,
+    pub steps: Vec<Step>,
+    /// The questions about extra rows of which the source has to be told.
+    pub questions: Vec<RestoreSuspicion>,
+    /// Whether only a consumer group keeps a keyed copy from its repair.
+    pub waits_for_readers: bool,
+    log_reports: Vec<(String, Diagnostic)>,
+    /// The sink, the topic and the kind of each loss.
+    lost_history: Vec<(String, String, Loss)>,
+    news: News,
+    settlements: Vec<(String, Review)>,
+}
+
+impl Survey {
+    pub(crate) fn of(consumers: &Consumers<'_>) -> Self {
+        let pipeline = consumers.pipeline;
+        let logs: Vec<_> = pipeline.sinks.iter().filter(|sink| !pipeline.is_mirror() && sink.is_change_log()).collect();
+
+        let mut with_gap: BTreeSet<_> = logs.iter().flat_map(|log| log.gaps.refillable.values()).collect();
+        with_gap.extend(pipeline.applications.iter().flat_map(|application| application.gaps.values()));
+        if pipeline.is_mirror() {
+            with_gap.extend(pipeline.sinks.iter().flat_map(|sink| sink.gaps.end_offsets.keys()));
+        }
+        let refills = consumers.repairs.iter().flat_map(|repairs| &repairs.refills);
+        let refilled: BTreeSet<_> = refills.flat_map(|refill| refill.tables.keys()).collect();
+
+        let mut survey = Self { log_reports: resumption::findings(consumers), ..Self::default() };
+        survey.log_reports.extend(logs.iter().filter_map(|log| moved_files(pipeline, log)));
+
+        for record in pipeline.current() {
+            let concerns_sink = with_gap.contains(&record.topic)
+                || refilled.contains(&record.table)
+                || (record.migrated.is_some() && !logs.is_empty());
+            if concerns_sink || (record.has_changes() && record.is_open(&pipeline.own_review(record))) {
+                survey.add(consumers, record);
+            }
+        }
+        survey
+    }
+
+    fn add(&mut self, consumers: &Consumers<'_>, record: &TableRecord) {
+        let pipeline = consumers.pipeline;
+        let facts = consumers.facts(record);
+        let Assessment { report, steps, log_reports, lost_history, news, settlement } = facts.assess();
+
+        self.tables.extend((!report.is_empty()).then_some(report));
+        self.steps.extend(steps);
+        self.questions.extend(facts.unrecorded_question());
+        self.waits_for_readers |= facts.waits_for_readers();
+        self.log_reports.extend(log_reports);
+        self.news.extend(news.into_iter().map(|text| (pipeline.name().to_owned(), text)));
+        if !facts.is_loss_dismissed(&pipeline.source.dismissals) {
+            self.lost_history.extend(lost_history.into_iter().map(|(sink, loss)| (sink, record.topic.clone(), loss)));
+        }
+
+        for log in consumers.logs(record) {
+            self.add_query(pipeline.name(), log, record, record.revision > facts.own.settled);
+        }
+
+        if let Some(review) = settlement
+            && consumers.are_known(record)
+        {
+            self.settlements.push((pipeline.review_name(record), review));
+        }
+    }
+
+    /// Says which query gives the rows of a table whose definition has changed.
+    fn add_query(&mut self, source: &str, log: &Sink, record: &TableRecord, is_recent: bool) {
+        let Some((query, format)) = LogQuery::of(record).zip(log.file_format) else { return };
+
+        if query.is_required() {
+            let mut finding = query.finding(&record.table, &record.topic, format);
+            let views = Remedy::levada(
+                "To get views that return the right rows, run",
+                "pipelines sql",
+                &[source],
+                &["--sink", log.name()],
+            );
+            finding.remedies.insert(0, views);
+
+            if !log.dismissals.contains(&finding.id()) {
+                self.log_reports.push((log.name().to_owned(), finding));
+            }
+        } else if is_recent {
+            self.news.insert((log.name().to_owned(), LogQuery::news(&record.table)));
+        }
+    }
+
+    /// Whether a change log is out of date, and the worker may not repair it.
+    pub(crate) fn waits_for_user(&self) -> bool {
+        self.log_reports.iter().any(|(_, report)| report.kind == NeedsUser::KIND)
+    }
+
+    /// Shows the results, and then settles the changes that need nothing more. `announced` has the last survey's news.
+    pub(crate) fn publish(&self, turn: &mut Turn<'_>, announced: &mut News) {
+        let pipeline = turn.pipeline;
+
+        let mut with_stream_loss = BTreeSet::new();
+        for (sink, topic, loss) in &self.lost_history {
+            if *loss != Loss::OfStream || with_stream_loss.insert(sink) {
+                turn.remember_lost_history(sink, topic, *loss);
+            }
+        }
+        for (connector, text) in self.news.difference(announced).cloned() {
+            turn.commands.push(Command::Announce { connector, kind: "migration", text });
+        }
+        announced.clone_from(&self.news);
+
+        let is_loaded = pipeline.source.is_loaded;
+        let has_logs = turn.consumers.repairs.is_some() || pipeline.repairs.is_some();
+        turn.commands.push(Command::Publish(Publication {
+            tables: self.tables.clone(),
+            outdated: is_loaded.then(|| OutdatedCopy::by_sink(&self.tables)),
+            logs: (is_loaded && has_logs).then(|| self.shown_log_reports()),
+        }));
+
+        turn.store_reviews(pipeline.name(), self.settlements.clone());
+    }
+
+    /// The most severe reports of the change logs, by sink.
+    fn shown_log_reports(&self) -> BTreeMap<String, Vec<Diagnostic>> {
+        let mut reports = Vec::from_iter(&self.log_reports);
+        reports.sort_by_key(|(_, report)| (Reverse(report.severity), report.remedies.len()));
+
+        let mut by_sink = BTreeMap::<_, Vec<_>>::new();
+        for (sink, report) in reports.into_iter().take(MAX_LOG_REPORTS) {
+            by_sink.entry(sink.clone()).or_default().push(report.clone());
+        }
+        by_sink
+    }
+}
