@@ -78,12 +78,16 @@ pub(crate) fn table_of_topic(routing: &Routing, topic: &str) -> Option<String> {
     Some(fitted(routing, &name))
 }
 
-/// The name in the catalog for one that a route gives. An invalid name stays, and is reported when its table is opened.
+/// The name in the catalog for one that a route gives. One that is still invalid is reported when its table is opened.
 fn fitted(routing: &Routing, name: &str) -> String {
-    match (routing, TableIdent::parse(name)) {
-        (Routing::Template(_, rules), Ok(table)) => rules.fit(table).to_string(),
-        _ => name.to_owned(),
+    let Routing::Template(parts, rules) = routing else { return name.to_owned() };
+
+    // Every topic gets a table, but a record with a bad value must not create one.
+    let has_fields = parts.iter().any(|part| matches!(part, TemplatePart::Field(_)));
+    if has_fields && TableIdent::parse(name).is_err() {
+        return name.to_owned();
     }
+    rules.fit(TableIdent::split(name)).to_string()
 }
 
 fn text<'a>(event: &Event<'a>, field: &str) -> Result<Cow<'a, str>, Rejection> {

@@ -93,11 +93,12 @@ impl TableSink {
         Ok(Self::of(TableIdent::parse(name).map_err(Rejection::new)?, services))
     }
 
-    /// The table for the changes in `topic`, whose name after the transforms is `routed`.
+    /// The table for the changes in `topic`, whose name after the transforms is `routed`. An invalid name fails when the
+    /// table is loaded, which stops no other table.
     pub(crate) fn history(topic: &Arc<str>, routed: &str, services: &Services) -> Result<Self, Rejection> {
         let name = table_of_topic(&services.settings.routing, routed)
             .ok_or_else(|| Rejection::new("it has no name; set iceberg.tables.name-template"))?;
-        Ok(Self::of_topic(topic, TableIdent::parse(&name).map_err(Rejection::new)?, services))
+        Ok(Self::of_topic(topic, TableIdent::split(&name), services))
     }
 
     /// Like [`Self::history`], for a table whose name is known.

@@ -1,8 +1,11 @@
 //! One table's problem stops only that table, which later resumes from its own offsets.
 
-use super::fixture::{TOPIC, Warehouse, ident, partition, value};
+use super::{
+    fixture::{TOPIC, Warehouse, ident, partition, value},
+    history,
+};
 use levada_connector_api::{
-    Severity, SinkRecord,
+    Severity, SinkRecord, TopicPartition, Value,
     testkit::{GroupOffsets, SinkRun, record},
 };
 use levada_iceberg::{Type, catalog::CatalogError};
@@ -48,6 +51,26 @@ fn a_table_whose_commits_fail_holds_back_no_other_and_leaves_no_orphans() {
         catch_up(&mut run, 1602, &mut group);
         assert_eq!((warehouse.rows("db.a"), run.context.reported().len()), (warehouse.rows("db.b"), 1));
     }
+}
+
+#[test]
+fn a_topic_with_an_odd_name_gets_a_table_or_stops_alone() {
+    let warehouse = Warehouse::new();
+    let mut group = GroupOffsets::new();
+    let keys = history::KEYS.map(|(key, value)| (key, value.strip_prefix("db.").unwrap_or(value)));
+    let mut run = warehouse.start(&keys, &group);
+
+    for topic in ["dotless", "db.Misc.", "db.orders"] {
+        let SinkRecord { value_schema, value, .. } = history::change(0, "c", Value::Int32(1));
+        run.open(&[TopicPartition { topic: topic.into(), partition: 0 }], &[], &group).unwrap();
+        run.put(&[SinkRecord { value_schema, ..record(topic, 0, 0, value) }]).unwrap();
+    }
+    run.commit(&mut group).unwrap();
+
+    assert_eq!(warehouse.rows("db.misc__c7210905").len(), 1);
+    assert_eq!(warehouse.rows("db.orders").len(), 1);
+    let problems = run.context.problems();
+    assert!(problems.iter().any(|problem| problem.text.contains("\"dotless\" has no namespace")), "{problems:?}");
 }
 
 #[test]

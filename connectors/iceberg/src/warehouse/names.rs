@@ -59,10 +59,10 @@ fn stored_names(settings: &Settings, origin: &Origin) -> Vec<TableIdent> {
         return name.and_then(|name| TableIdent::parse(&name).ok()).into_iter().collect();
     }
 
-    // A mirror names its tables after those of its source, whose schema may end at any dot.
+    // A mirror names its tables after those of its source, whose schema may end at any dot but a leading one.
     let Some((_, table)) = &origin.captured else { return Vec::new() };
     let at_dot = |(at, _): (usize, &str)| table_name(&settings.routing, &origin.topic, &table[..at], &table[at + 1..]);
-    table.match_indices('.').map(at_dot).collect()
+    table.match_indices('.').filter(|(at, _)| *at > 0).map(at_dot).collect()
 }
 
 #[cfg(test)]

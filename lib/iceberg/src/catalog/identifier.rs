@@ -21,14 +21,49 @@ pub struct TableIdent {
 impl TableIdent {
     /// Parses `NAMESPACE.TABLE`. The namespace may have several levels.
     pub fn parse(text: &str) -> Result<Self, CatalogError> {
-        let (namespace, name) = text.rsplit_once('.').ok_or_else(|| {
-            CatalogError::Config(format!("the table name {text:?} has no namespace; write NAMESPACE.TABLE"))
-        })?;
-        let table = Self { namespace: namespace.split('.').map(str::to_owned).collect(), name: name.to_owned() };
+        let table = Self::split(text);
         table.check().map(|()| table)
     }
 
+    /// Like [`Self::parse`], but the result may be invalid. A catalog rejects each call with such a name.
+    pub fn split(text: &str) -> Self {
+        Self::of_parts(text.split('.').map(str::to_owned).collect())
+    }
+
+    fn of_parts(mut parts: Vec<String>) -> Self {
+        let name = parts.pop().unwrap_or_default();
+        Self { namespace: parts, name }
+    }
+
+    /// A valid name in place of an invalid one, unless that has no namespace. Its valid parts stay as they are.
+    fn repaired(&self) -> Self {
+        // An empty part belongs to its neighbour, as in `Misc.` and `.hidden`.
+        let mut groups: Vec<Vec<&str>> = Vec::new();
+        for (index, part) in self.namespace.iter().chain([&self.name]).enumerate() {
+            let is_final_dot = part.is_empty() && index == self.namespace.len();
+            let is_too_deep = groups.len() > MAX_LEVELS;
+            match groups.last_mut() {
+                Some(last) if *last == [""] || is_final_dot || is_too_deep => last.push(part),
+                _ => groups.push(vec![part]),
+            }
+        }
+
+        let valid = |group: Vec<&str>| {
+            let part = group.join(".");
+            if group.len() == 1 && name_fault(&part).is_none() { part } else { with_hash(&part, &part) }
+        };
+        Self::of_parts(groups.into_iter().map(valid).collect())
+    }
+
     pub(super) fn check(&self) -> Result<(), CatalogError> {
+        if self.namespace.is_empty() {
+            return Err(CatalogError::Config(format!(
+                "the table name {:?} has no namespace; write NAMESPACE.TABLE in iceberg.tables or \
+                 iceberg.tables.name-template",
+                self.name
+            )));
+        }
+
         let fault = namespace_fault(&self.namespace).or_else(|| name_fault(&self.name));
         fault.map_or(Ok(()), |fault| {
             Err(CatalogError::Config(format!("the table name {:?} is invalid: {fault}", self.to_string())))
@@ -38,7 +73,8 @@ impl TableIdent {
 
 impl fmt::Display for TableIdent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.namespace.join("."), self.name)
+        self.namespace.iter().try_for_each(|level| write!(f, "{level}."))?;
+        f.write_str(&self.name)
     }
 }
 
@@ -55,10 +91,21 @@ pub enum NameRules {
 }
 
 impl NameRules {
-    /// Returns a name that the catalog accepts unchanged, and derives one from any other.
+    /// Returns a name that the catalog accepts unchanged, and derives one from any other that has a namespace.
     ///
     /// The result depends on nothing but `table`, so that every task and release finds the same table.
-    pub fn fit(self, mut table: TableIdent) -> TableIdent {
+    pub fn fit(self, table: TableIdent) -> TableIdent {
+        // These rules come first, because stored tables have the names that they make valid.
+        let adjusted = self.adjust(table.clone());
+        if adjusted.check().is_ok() {
+            return adjusted;
+        }
+
+        let repaired = table.repaired();
+        if repaired.namespace.is_empty() { table } else { self.adjust(repaired) }
+    }
+
+    fn adjust(self, mut table: TableIdent) -> TableIdent {
         if self == Self::Any {
             return table;
         }
@@ -136,7 +183,7 @@ mod tests {
     }
 
     fn fitted(rules: NameRules, name: &str) -> String {
-        rules.fit(TableIdent::parse(name).unwrap()).to_string()
+        rules.fit(TableIdent::split(name)).to_string()
     }
 
     /// Stored tables have these names, so they must never change.
@@ -150,6 +197,11 @@ mod tests {
             (NameRules::Lowercase, "my-shop.public.orders", "my_shop__public_002a2ab9.orders"),
             (NameRules::OneLevel, "My-Db.Customer", "My-Db.Customer"),
             (NameRules::OneLevel, "shop.public.Customer", "shop__public.Customer"),
+            (NameRules::Any, "shop.public.Misc.", "shop.public.misc__c7210905"),
+            (NameRules::Any, "shop.public..hidden", "shop.public.hidden_4747f185"),
+            (NameRules::Any, "a/b.Customer", "a_b_3a8e75c1.Customer"),
+            (NameRules::Lowercase, "shop.public.Misc.", "shop__public.misc__c7210905"),
+            (NameRules::Lowercase, "Orders", "Orders"),
         ] {
             assert_eq!(fitted(rules, name), expected);
         }
@@ -168,6 +220,21 @@ mod tests {
             tables.insert(table);
         }
         assert_eq!(tables.len(), names.len());
+    }
+
+    #[test]
+    fn invalid_names_become_valid_and_stay_apart() {
+        let odd = "a.t. a.t.. a..t a...t a.. a... a.b.. a..b.t .a.t a.t/ a./t a.t\n a./../t";
+        let long = |last: char| format!("a.{}{last}", "x".repeat(255));
+        let deep = |last: char| format!("{}{last}", "a.".repeat(20));
+        let names: Vec<_> =
+            odd.split(' ').map(str::to_owned).chain(['a', 'b'].map(long)).chain(['a', 'b'].map(deep)).collect();
+
+        for rules in [NameRules::Any, NameRules::OneLevel, NameRules::Lowercase] {
+            let valid = |name: &String| TableIdent::parse(&fitted(rules, name)).unwrap();
+            let tables: std::collections::BTreeSet<_> = names.iter().map(valid).collect();
+            assert_eq!(tables.len(), names.len(), "{tables:?}");
+        }
     }
 
     #[test]
