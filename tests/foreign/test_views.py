@@ -23,6 +23,7 @@ SCHEMA = """
     CREATE TABLE visits (page text, seconds int);
     CREATE TABLE unused (id int PRIMARY KEY, name text);
     CREATE TABLE unused_log (line text);
+    CREATE TABLE never_used (id int PRIMARY KEY);
     CREATE TABLE "it's ""odd"" -- [*]" ("the ""key""\" int PRIMARY KEY, "o'clock" text, __op text);
     CREATE SCHEMA archive;
     CREATE TABLE archive.visits (id int PRIMARY KEY);
@@ -50,7 +51,7 @@ MIGRATIONS = """
     INSERT INTO unused VALUES (1, 'first');
 """
 TABLES = {"customers": "customers", "orders": "orders", "public_visits": "visits", "archive_visits": "archive.visits",
-          "unused": "unused", "unused_log": "unused_log", ODD: ODD}
+          "unused": "unused", "unused_log": "unused_log", "never_used": "never_used", ODD: ODD}
 
 
 def quoted(name):
@@ -143,6 +144,17 @@ def test_the_views_of_files_and_of_a_history_equal_the_database_through_migratio
     assert "\n" not in remedy
     with duckdb.connect(config={"file_search_path": str(shutil.copytree(daemon.directory / "o'lake [1]", tmp_path / "copy"))}) as sql:
         assert in_order(sql.sql(remedy).to_arrow_table().to_pylist()) == rows_in_database(pg)["orders"]
+
+    # A sink that has written nothing shows only the tables that are empty.
+    for name, idle in {"idle_files": files | {"path": "idle"}, "idle_tables": HISTORY | Warehouse(str(tmp_path / "idle")).sink_keys()}.items():
+        assert worker.call("POST", "/connectors", {"name": name, "config": idle, "initial_state": "STOPPED"}).status == 201
+        script = worker.get(f"/v1/connectors/{name}/sql?unite_schemas=true").body["sql"]
+        with duckdb.connect() as sql:
+            sql.execute(script)
+            assert sql.execute("FROM never_used").fetchall() == []
+            for query in ("FROM public_orders WHERE id = 1", "SELECT count(*) FROM orders"):
+                with pytest.raises(duckdb.Error, match="orders has rows that its sink had not written"):
+                    sql.execute(query).fetchall()
 
     # This sink continues the files of the first, and has no reason to write one.
     assert worker.call("DELETE", "/connectors/lake").status == 204

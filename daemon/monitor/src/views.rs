@@ -40,6 +40,7 @@ const NO_TABLES: &str = "-- No table or topic is known yet.\n";
 
 const CHECKS_FOR_FILES: &str =
     "-- It may have no file yet. If so, its view asks you to run this script again once it has one.\n";
+const AWAITS_FILES: &str = "-- Its sink has not written its rows yet. Until it has, its view fails.\n";
 const FIXED_FILES: &str =
     "-- Its earlier files differ. If its view cannot read a new file, it asks you to run this script again.\n";
 
@@ -123,6 +124,8 @@ pub(crate) struct TopicFolder {
     pub path: Option<String>,
     /// Whether the sink is known to have written any of them.
     pub has_data: bool,
+    /// Whether it has rows, of which the sink is not known to have written any.
+    pub is_unwritten: bool,
     /// The name of the newest file that the sink is known to have written there.
     pub last_file: Option<String>,
     pub contents: Contents,
@@ -152,7 +155,7 @@ impl TopicFolder {
         let path = self.path.as_ref()?;
         let extent = *self.extent.as_ref().ok()?;
         let folder = LogFolder { path, format, has_data: self.has_data, defers_failure, last_file, extent, label };
-        Some(match &self.contents {
+        let query = match &self.contents {
             Contents::Changes(table) => {
                 self.past.map_or_else(|| folder.current_rows(table), |past| folder.past_rows(table, past))
             }
@@ -160,7 +163,13 @@ impl TopicFolder {
             Contents::Rows(Some(table)) => folder.mirrored_rows(table),
             Contents::LastChanges(table) => folder.last_changes(table),
             Contents::Rows(None) | Contents::Records => folder.all_records(),
-        })
+        };
+        Some(if self.requires_files() { folder.requiring_files(query) } else { query })
+    }
+
+    /// Whether an empty folder would wrongly show an empty table. A moment has its own proof of that.
+    fn requires_files(&self) -> bool {
+        self.is_unwritten && self.extent == Ok(Extent::Latest)
     }
 
     pub(crate) fn has_current_rows(&self) -> bool {
@@ -313,9 +322,13 @@ impl ViewScript {
         let is_unrecorded = matches!(folder.past, Some(Past::AsOf { proof: Proof::Unrecorded, .. }));
         self.sql.extend(["\n-- ", rows, " of ", &subject, "\n"]);
         self.sql.extend(is_unrecorded.then_some(UNRECORDED));
-        self.sql.extend((!folder.has_data && !matches!(shown, Subject::Moment(_))).then_some(CHECKS_FOR_FILES));
         self.sql.extend(query.has_fixed_files.then_some(FIXED_FILES));
-        self.sql.extend([query.view(&name).as_str(), "\n"]);
+        if folder.requires_files() {
+            self.sql.extend([AWAITS_FILES, &query.unchecked_view(&name), "\n"]);
+        } else {
+            self.sql.extend((!folder.has_data && !matches!(shown, Subject::Moment(_))).then_some(CHECKS_FOR_FILES));
+            self.sql.extend([query.view(&name).as_str(), "\n"]);
+        }
         self.views.push(TableView { name, topic, table, current_rows, out_of_step: None, is_unrecorded });
     }
 
@@ -347,7 +360,7 @@ impl ViewScript {
                 let column =
                     numbered(SCHEMA_COLUMN, |name| members.iter().all(|(folder, ..)| !folder.has_column(name)));
                 let views: Vec<_> = members.iter().map(|(_, schema, view)| (*schema, *view)).collect();
-                self.sql.push_str(&Query::union(&column, &views).view(&name));
+                self.sql.push_str(&Query::union(&column, &views).unchecked_view(&name));
             }
 
             self.sql.push('\n');
@@ -461,6 +474,7 @@ mod tests {
             table: Some(table.to_owned()),
             path,
             has_data: true,
+            is_unwritten: false,
             last_file: None,
             contents,
             is_shared: false,

@@ -121,6 +121,10 @@ impl Target {
         topics.extend(committed.iter().map(|one| one.partition.topic.to_string()).filter(|it| sink.subscribes(it)));
         topics.extend(monitor.positions(name).map(|known| known.existing_topics(&[])).unwrap_or_default());
 
+        let consumed = committed.iter().filter(|one| one.offset > Some(0));
+        let consumed: BTreeSet<_> = consumed.map(|one| one.partition.topic.to_string()).collect();
+        let filled = topics_with_records(monitor, name);
+
         let wanted = source.map(|source| {
             let mut own = topics_of(monitor, source, &sink, &tables);
             for application in downstream_of(monitor, source) {
@@ -162,7 +166,11 @@ impl Target {
             let has_data = has_data && !has_moved;
             let last_file = stored.last_file.as_ref().filter(|_| has_data).map(|file| file.name.clone());
 
+            // A transform may have dropped all records that the sink has consumed without writing a file.
             let table = tables.get(&topic);
+            let has_rows = filled.contains(&topic) || table.is_some_and(|table| table.has_had_rows);
+            let is_unwritten = has_rows && !has_data && (has_moved || !consumed.contains(&topic));
+
             let other = if chain.adds_row_keys {
                 Contents::KeyedRows { has_whole_topic: routed.is_some() }
             } else {
@@ -171,8 +179,18 @@ impl Target {
             let contents = table.map_or(other, |table| table.contents.clone());
             let table = table.map(|table| table.name.clone());
             let extent = Ok(Extent::Latest);
-            let folder =
-                TopicFolder { topic, table, path, has_data, last_file, contents, is_shared: false, extent, past: None };
+            let folder = TopicFolder {
+                topic,
+                table,
+                path,
+                has_data,
+                is_unwritten,
+                last_file,
+                contents,
+                is_shared: false,
+                extent,
+                past: None,
+            };
             folders.push((folder, stored));
         }
 
@@ -183,6 +201,13 @@ impl Target {
             if inventory.is_iceberg { Some(FolderFormat::Iceberg) } else { sink.file_format.map(FolderFormat::Files) };
         Ok(Some(Self { location: inventory.location, format, folders }))
     }
+}
+
+/// The topics of a sink that had had a record at its last poll.
+fn topics_with_records(monitor: &Monitor, sink: &str) -> BTreeSet<String> {
+    let positions = monitor.positions(sink).unwrap_or_default();
+    let filled = positions.partitions.iter().filter(|position| position.end > position.first);
+    filled.map(|position| position.partition.topic.to_string()).collect()
 }
 
 /// An offset orders only the changes of one topic, so no query rebuilds a table from a folder that several share.
@@ -228,6 +253,8 @@ struct SourceTable {
     /// Its qualified name.
     name: String,
     contents: Contents,
+    /// Whether its source has found a row, which may not have reached the topic yet.
+    has_had_rows: bool,
 }
 
 /// The captured tables of a sink's CDC sources, by topic.
@@ -259,7 +286,8 @@ async fn source_tables(monitor: &Monitor, sink: &Profile) -> Result<BTreeMap<Str
             }
 
             let contents = contents(&source, sink, definition);
-            tables.insert(topic, SourceTable { source: name.clone(), name: record.table, contents });
+            let has_had_rows = LogQuery::has_had_rows(&offset);
+            tables.insert(topic, SourceTable { source: name.clone(), name: record.table, contents, has_had_rows });
         }
     }
 
@@ -289,7 +317,7 @@ fn result_tables(monitor: &Monitor, sink: &Profile) -> Vec<(String, SourceTable)
             };
 
             let name = format!("{}.{}", application.name.replace('.', "_"), topic.rsplit('.').next().unwrap_or(topic));
-            tables.push((topic.clone(), SourceTable { source: String::new(), name, contents }));
+            tables.push((topic.clone(), SourceTable { source: String::new(), name, contents, has_had_rows: false }));
         }
     }
     tables

@@ -1,7 +1,7 @@
 //! The part of a query that finds and reads the files of a folder.
 
 use super::{
-    ADDED, Extent, FileFormat, FolderFormat, LogQuery, Query,
+    ADDED, CREATES_VIEW, Extent, FileFormat, FolderFormat, LogQuery, Query,
     conversion::{Conversions, SCHEMA_COLUMNS},
     links::{Preset, STATE, all_files_missing, keyed_unless_missing, missing_files, unless_missing},
     refill::{self, SINCE_TRUNCATION, STATE_COLUMNS},
@@ -51,6 +51,20 @@ impl LogFolder<'_> {
     /// The query for all records.
     pub fn all_records(self) -> Query {
         self.query(format!("SELECT * FROM {}", self.relation(&["no_records".to_owned()])))
+    }
+
+    /// Makes a `query` of this folder fail if the script has found no file, instead of returning no rows. Its view must be
+    /// created with [`Query::unchecked_view`].
+    pub fn requiring_files(self, query: Query) -> Query {
+        let is_empty = format!("getvariable({})", literal(&self.empty_variable()));
+        let message = literal(&format!(
+            "{} has rows that its sink had not written when the script ran. Run the script again later, or `levada why` if \
+             this lasts.",
+            self.label
+        ));
+
+        let check = format!("if({is_empty} AND getvariable('{CREATES_VIEW}') IS NULL, error({message}), 'SELECT 1')");
+        Query { select: format!("SELECT * FROM (\n{})\nWHERE EXISTS (FROM query({check}))", query.select), ..query }
     }
 
     /// The query for the current rows in a folder of `preset=table`. Files from before that preset have no `__key`.

@@ -20,6 +20,8 @@ use std::fmt;
 
 /// The columns that a change log adds to every table.
 const ADDED: [&str; 3] = ["__op", "__commit_time", "__offset"];
+/// Set while a script creates a view that must fail only when it is read.
+const CREATES_VIEW: &str = "levada_creates_view";
 
 /// The formats that DuckDB reads without an extension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,15 +85,12 @@ impl Query {
     /// The statements that create a view which fails with `message` whenever a query names it. It fails when it is bound,
     /// because DuckDB may skip an error in a row, and would reject a column before it got that far.
     pub fn failing_view(name: &str, message: &str) -> String {
-        let variable = "levada_creates_view";
         let select = format!(
-            "FROM query(if(getvariable('{variable}'), 'SELECT NULL AS unavailable', error({})))",
+            "FROM query(if(getvariable('{CREATES_VIEW}'), 'SELECT NULL AS unavailable', error({})))",
             literal(message)
         );
 
-        let query =
-            Self { variables: vec![format!("SET VARIABLE {variable} = true;\n")], select, has_fixed_files: false };
-        format!("{}\nRESET VARIABLE {variable};", query.view(name))
+        Self { variables: Vec::new(), select, has_fixed_files: false }.unchecked_view(name)
     }
 
     /// The query for the rows of several views, each with its label in the first `column`. They may have different columns.
@@ -113,6 +112,11 @@ impl Query {
     /// The statements that create it as a view.
     pub fn view(&self, name: &str) -> String {
         format!("{}CREATE OR REPLACE VIEW {} AS\n{};", self.variables.concat(), quoted(name), self.select)
+    }
+
+    /// Like [`Self::view`], for a query that may fail when it is bound. DuckDB ends a script at its first error.
+    pub fn unchecked_view(&self, name: &str) -> String {
+        format!("SET VARIABLE {CREATES_VIEW} = true;\n{}\nRESET VARIABLE {CREATES_VIEW};", self.view(name))
     }
 }
 

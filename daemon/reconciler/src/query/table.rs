@@ -9,7 +9,7 @@ use super::{
 use crate::periods::TablePeriods;
 use levada_connector_api::{Diagnostic, Remedy, SourceOffset};
 use levada_table_sync::{
-    Column, EarlierFiles, TableRecord, change::ChangeSubject, history::History, kinds::QUERY_CHANGED,
+    Column, Contents, EarlierFiles, TableRecord, change::ChangeSubject, history::History, kinds::QUERY_CHANGED,
 };
 use serde::Deserialize;
 use std::hash::Hasher as _;
@@ -53,6 +53,11 @@ impl LogQuery {
     /// Reads a table's offset in a CDC source. `None` if that lacks the table's definition.
     pub fn parse(offset: &SourceOffset) -> Option<Self> {
         Self::of_table(&History::deserialize(offset).ok()?)
+    }
+
+    /// Whether a table's offset in a CDC source says that it has had rows.
+    pub fn has_had_rows(offset: &SourceOffset) -> bool {
+        History::deserialize(offset).is_ok_and(|history| history.contents == Contents::Rows)
     }
 
     /// The table of a stream application's results. If it `was_reset`, earlier files may have other types.
