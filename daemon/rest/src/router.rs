@@ -64,12 +64,13 @@ async fn serve(rest: RestState, target: Target, request: Request) -> Response {
         Target::Resource(resource) if resource.route(request.method()).is_none() => resource.allow().parse().ok(),
         _ => None,
     };
-    let catalog_method = catalog::has_path(request.uri().path()).then(|| request.method().clone());
+    let catalog_call =
+        catalog::has_path(request.uri().path()).then(|| (request.method().clone(), request.uri().clone()));
 
     let response = request_timeout::run(rest.timeout, Box::pin(dispatch(&rest, target, request))).await;
     let mut response = response.unwrap_or_else(|| RestError::timeout().into_response());
-    if let Some(method) = catalog_method {
-        response = catalog::in_specified_form(&method, response).await;
+    if let Some((method, uri)) = catalog_call {
+        response = catalog::in_specified_form(&method, &uri, response).await;
     }
 
     let headers = response.headers_mut();

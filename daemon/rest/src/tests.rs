@@ -316,6 +316,18 @@ async fn the_catalog_rejects_writes_and_unknown_warehouses_in_icebergs_form() {
 }
 
 #[tokio::test]
+async fn the_catalog_says_how_to_pass_a_token_to_a_client_that_requests_one() {
+    let api = Api::new().await;
+    let form = "application/x-www-form-urlencoded";
+
+    let reply = api.send("POST", "/iceberg/v1/oauth/tokens", form, "grant_type=client_credentials").await;
+
+    assert_eq!(reply.status, 400);
+    assert_eq!(reply.json()["error"], "unsupported_grant_type");
+    assert!(reply.json()["error_description"].as_str().unwrap().contains("--rest read --token"));
+}
+
+#[tokio::test]
 async fn errors_of_the_http_layer_have_a_body_and_no_content_type() {
     let api = Api::new().await;
     let reply = api.bare("DELETE", "/connectors").await;

@@ -3,13 +3,18 @@
 use axum::{
     Json,
     body::{Body, to_bytes},
-    http::{HeaderValue, Method, StatusCode, header},
+    http::{HeaderValue, Method, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use levada_monitor::catalog::CatalogError;
 use serde_json::{Value, json};
 
 const READ_ONLY: &str = "This catalog is read-only. Its tables follow their source, so write to the database instead";
+/// Where clients request a token if they are configured with a client id and a secret.
+const TOKEN_PATH: &str = "/iceberg/v1/oauth/tokens";
+const ISSUES_NO_TOKENS: &str = "This catalog issues no tokens, so remove the client id, secret or credential. If the node has \
+    REST users, create a token with `levada users add NAME --rest read --token`, and pass it as a bearer token: TOKEN '...' \
+    in DuckDB, or the property token in PyIceberg and Spark. Otherwise pass none: AUTHORIZATION_TYPE 'none' in DuckDB";
 const MAX_ERROR_BYTES: usize = 1 << 20;
 
 /// The specification's `IcebergErrorResponse`.
@@ -65,7 +70,13 @@ pub(crate) fn has_path(path: &str) -> bool {
 
 /// Rewrites the errors that the router has produced in Connect's form. No route changes anything, so it has rejected
 /// every write.
-pub(crate) async fn in_specified_form(method: &Method, response: Response) -> Response {
+pub(crate) async fn in_specified_form(method: &Method, uri: &Uri, response: Response) -> Response {
+    // Clients expect OAuth's own form here, and have no credentials that the node would accept.
+    if method == Method::POST && uri.path() == TOKEN_PATH {
+        let error = json!({ "error": "unsupported_grant_type", "error_description": ISSUES_NO_TOKENS });
+        return (StatusCode::BAD_REQUEST, Json(error)).into_response();
+    }
+
     if response.status().is_success() {
         return response;
     }
