@@ -88,10 +88,15 @@ fn saved_with(rest: &RestState, info: ConnectorDescription, forecast: Vec<Diagno
     (findings, entity_tag::headers(&info.revision), Json(dto::connector(&rest.shown(info)))).into_response()
 }
 
-fn created(rest: &RestState, headers: &HeaderMap, info: ConnectorDescription, forecast: Vec<Diagnostic>) -> Response {
+/// The URL under which the sender of these headers reaches this worker.
+pub(crate) fn base_url(rest: &RestState, headers: &HeaderMap) -> String {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let scheme = rest.advertised_url.split(':').next().unwrap_or("http");
-    let base = host.map_or_else(|| rest.advertised_url.clone(), |host| format!("{scheme}://{host}"));
+    host.map_or_else(|| rest.advertised_url.clone(), |host| format!("{scheme}://{host}"))
+}
+
+fn created(rest: &RestState, headers: &HeaderMap, info: ConnectorDescription, forecast: Vec<Diagnostic>) -> Response {
+    let base = base_url(rest, headers);
     let location = format!("{base}/connectors/{}", utf8_percent_encode(&info.name, SEGMENT));
     let advice = crate::findings::advice(rest, &info);
     (StatusCode::CREATED, [(header::LOCATION, location)], advice, saved_with(rest, info, forecast)).into_response()

@@ -12,7 +12,7 @@ use levada_iceberg::{
     MAIN_BRANCH, TableMetadata,
     catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
     parallel,
-    storage::StorageError,
+    storage::{Storage, StorageError},
 };
 use levada_table_sync::warehouse::{Entry, LoadError, Origin, Selection, Warehouse};
 use levada_telemetry::secrets::is_secret_key;
@@ -20,7 +20,10 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 /// The table property that says why a table may not show the commit of the others.
@@ -36,7 +39,8 @@ pub fn open_warehouse(config: &Config) -> Result<Arc<dyn Warehouse>> {
     let settings = Settings::read(config)?;
     let catalog = settings.catalog.open(Arc::new(Impatient))?;
 
-    Ok(Arc::new(Reader { sink: stored_offsets::name(config).to_owned(), settings, catalog, written: Mutex::default() }))
+    let sink = stored_offsets::name(config).to_owned();
+    Ok(Arc::new(Reader { sink, settings, catalog, written: Mutex::default(), has_found_file: AtomicBool::new(false) }))
 }
 
 struct Reader {
@@ -45,6 +49,8 @@ struct Reader {
     catalog: Arc<dyn Catalog>,
     /// The tables in which a sink without a preset has been found to have offsets.
     written: Mutex<BTreeSet<TableIdent>>,
+    /// Whether a file that a `metadata-log` names has been found in the store.
+    has_found_file: AtomicBool,
 }
 
 /// The specification's `LoadTableResult`.
@@ -87,6 +93,7 @@ impl Warehouse for Reader {
 
     fn load(&self, table: &Entry, selection: &Selection) -> Result<Bytes, LoadError> {
         let head = self.head(table)?;
+        let storage = Arc::clone(&head.storage);
         let mut out_of_step = selection.out_of_step.clone();
 
         let mut body = match selection.times.last() {
@@ -97,6 +104,11 @@ impl Warehouse for Reader {
             }
             Some(last) => at_moment(&head, last.snapshot_ms, selection)?,
         };
+
+        // DuckDB fails on a logged file that it cannot read.
+        if !self.has_logged_files(&body.metadata, &*storage) {
+            body.metadata.metadata_log.clear();
+        }
 
         // ClickHouse rejects a location without a scheme.
         if body.metadata.location.starts_with('/') {
@@ -123,6 +135,17 @@ impl Reader {
             Err(error) if error.is_transient() => Err(error),
             Err(_) => Ok(false),
         }
+    }
+
+    /// Whether the files of a `metadata-log` can be read. Some catalogs keep them to themselves.
+    fn has_logged_files(&self, metadata: &TableMetadata, storage: &dyn Storage) -> bool {
+        if self.has_found_file.load(Ordering::Relaxed) {
+            return true;
+        }
+
+        let is_found = metadata.metadata_log.last().is_some_and(|entry| storage.size(&entry.metadata_file).is_ok());
+        self.has_found_file.fetch_or(is_found, Ordering::Relaxed);
+        is_found
     }
 
     fn head(&self, table: &Entry) -> Result<LoadedTable, LoadError> {

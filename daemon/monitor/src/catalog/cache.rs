@@ -1,6 +1,6 @@
 //! Keeps the responses of one warehouse, so that readers of the same state share one load.
 
-use super::error::CatalogError;
+use super::{earlier::Wanted, error::CatalogError};
 use bytes::Bytes;
 use levada_env::{Instant, time::Duration};
 use levada_table_sync::warehouse::Selection;
@@ -20,6 +20,7 @@ const ENTRY_BYTES: usize = 1024;
 pub(super) struct Key {
     pub stored_names: Vec<Vec<String>>,
     pub selection: Selection,
+    pub wanted: Wanted,
     /// For a table that is served at its head, a number that changes with the sink's commits.
     pub revision: u64,
 }

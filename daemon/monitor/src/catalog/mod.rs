@@ -7,14 +7,17 @@
 //! 2. On the source's owner, `repair/publisher.rs` has stored that moment, and the tables that have been whole, in [`notes`].
 //! 3. [`listing`] derives the names from those notes, and [`selection`] the times at which the table is served.
 //! 4. [`requests`] finds the response in its [`cache`], or else asks the sink's `Warehouse` for it.
+//! 5. If the sink's own catalog does not expose its metadata files, [`earlier`] names substitutes for DuckDB.
 
 mod cache;
+mod earlier;
 mod error;
 mod listing;
 mod notes;
 mod requests;
 mod selection;
 
+pub use earlier::Wanted;
 pub use error::CatalogError;
 pub use levada_table_sync::warehouse::OpenWarehouse;
 pub use listing::Listing;

@@ -2,6 +2,7 @@
 
 use super::{
     cache::{self, Cache, Key},
+    earlier::Wanted,
     error::CatalogError,
     listing::{self, Listing},
     notes::{self, is_iceberg_sink},
@@ -11,6 +12,7 @@ use crate::{monitor::Monitor, pipeline::Profile};
 use bytes::Bytes;
 use levada_bus::BoxFuture;
 use levada_connect::store::ServedMoments;
+use levada_connector_api::ConnectorError;
 use levada_env::{
     Clock, Instant, RealClock,
     time::{self, Duration},
@@ -95,12 +97,13 @@ impl Catalogs {
         Box::pin(async move { self.listing_of(&*self.opened(sink).await?).await })
     }
 
-    /// The body of the response to `loadTable`. `pinned_ms` is a result of [`Self::moment_at`].
+    /// The body of a response about a table. `pinned_ms` is a result of [`Self::moment_at`].
     pub fn load<'a>(
         &'a self,
         sink: &'a str,
         [namespace, name]: [&'a str; 2],
         pinned_ms: Option<i64>,
+        wanted: Wanted,
     ) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
             let label = format!("{namespace}.{name}");
@@ -112,14 +115,23 @@ impl Catalogs {
             let moments = self.moments(sink).await;
             let selection = selection::select(moments.as_ref(), table.note.as_ref(), pinned_ms)
                 .map_err(|reason| CatalogError::NoMoment(cannot_show(reason.explanation())))?;
+            let selection = wanted.select(selection);
 
             let revision = if selection.times.is_empty() { self.commits(sink) } else { 0 };
-            let key = Key { stored_names: table.entry.stored_names.clone(), selection: selection.clone(), revision };
+            let stored_names = table.entry.stored_names.clone();
+            let key = Key { stored_names, selection: selection.clone(), wanted: wanted.clone(), revision };
+
+            let is_pinned = selection.is_pinned;
+            let respond = move |warehouse: &dyn Warehouse| {
+                let loaded = warehouse.load(&table.entry, &selection)?;
+                let response = wanted.respond(loaded, &selection.times);
+                response.map_err(|error| LoadError::from(ConnectorError::fatal(error.to_string())))
+            };
             let load = async {
-                match opened.call(move |warehouse| warehouse.load(&table.entry, &selection)).await? {
+                match opened.call(respond).await? {
                     Ok(response) => Ok(response),
                     Err(LoadError::Missing) => Err(CatalogError::NoTable(label.clone())),
-                    Err(LoadError::Gone(why)) if pinned_ms.is_some() => Err(CatalogError::NoMoment(cannot_show(&why))),
+                    Err(LoadError::Gone(why)) if is_pinned => Err(CatalogError::NoMoment(cannot_show(&why))),
                     Err(LoadError::Gone(why)) => Err(CatalogError::Unavailable(cannot_show(&why))),
                     Err(LoadError::Failed(error)) => Err(self.failed(sink, &error)),
                 }

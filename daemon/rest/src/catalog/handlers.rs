@@ -4,15 +4,15 @@ use super::{
     error::Failure,
     prefix::{self, Prefix},
 };
-use crate::{RestState, extract::Query};
+use crate::{RestState, connectors::base_url, extract::Query};
 use axum::{
     Json,
     extract::{FromRequestParts, State},
-    http::{Method, StatusCode, header, request::Parts},
+    http::{HeaderMap, Method, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use levada_monitor::{
-    catalog::{CatalogError, Listing, is_iceberg_sink},
+    catalog::{CatalogError, Listing, Wanted, is_iceberg_sink},
     repair::RepairError,
 };
 use levada_reconciler::MomentError;
@@ -104,6 +104,17 @@ impl Subject {
     fn namespace(&self) -> Result<String> {
         Ok(decoded(&self.names[0], |name| self.listing.tables(name).is_some()).map_err(CatalogError::NoNamespace)?)
     }
+
+    /// The namespace and the name of a listed table.
+    fn table(&self) -> Result<[String; 2]> {
+        // The specification has no other error for a missing namespace here.
+        let namespace = decoded(&self.names[0], |name| self.listing.tables(name).is_some());
+        let namespace = namespace.unwrap_or_else(|missing| missing);
+
+        let name = decoded(&self.names[1], |name| self.listing.contains(&namespace, name))
+            .map_err(|name| CatalogError::NoTable(format!("{namespace}.{name}")))?;
+        Ok([namespace, name])
+    }
 }
 
 /// The name in a segment of a path, as an error unless it `exists`. Older Java clients encode a space as a plus sign.
@@ -155,17 +166,53 @@ pub(crate) async fn tables(subject: Subject) -> Result<Response> {
 }
 
 /// `GET /iceberg/v1/{prefix}/namespaces/{namespace}/tables/{table}`.
-pub(crate) async fn table(State(rest): State<RestState>, method: Method, subject: Subject) -> Result<Response> {
-    // The specification has no other error for a missing namespace here.
-    let namespace = decoded(&subject.names[0], |name| subject.listing.tables(name).is_some());
-    let namespace = namespace.unwrap_or_else(|missing| missing);
-    let name = decoded(&subject.names[1], |name| subject.listing.contains(&namespace, name))
-        .map_err(|name| CatalogError::NoTable(format!("{namespace}.{name}")))?;
+pub(crate) async fn table(
+    State(rest): State<RestState>,
+    method: Method,
+    uri: Uri,
+    headers: HeaderMap,
+    subject: Subject,
+) -> Result<Response> {
+    let table = subject.table()?;
     if method == Method::HEAD {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
 
-    let Prefix { sink, pinned_ms } = &subject.prefix;
-    let body = rest.catalogs.load(sink, [&namespace, &name], *pinned_ms).await?;
+    let wanted = if needs_metadata_log(&headers) {
+        Wanted::TableWithLog(format!("{}{}/metadata", base_url(&rest, &headers), uri.path()))
+    } else {
+        Wanted::Table
+    };
+    load(&rest, &subject.prefix, &table, wanted).await
+}
+
+/// Whether the client is DuckDB 2 or later. DuckDB 1 would read the substitutes too, for which it lacks the token, whereas
+/// it is content with `snapshot-log`.
+fn needs_metadata_log(headers: &HeaderMap) -> bool {
+    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
+    let version = agent.and_then(|agent| agent.strip_prefix("duckdb/v"));
+    version.is_some_and(|version| !version.starts_with("1."))
+}
+
+/// `GET /iceberg/v1/{prefix}/namespaces/{namespace}/tables/{table}/metadata/{file}`.
+pub(crate) async fn file(
+    State(rest): State<RestState>,
+    method: Method,
+    uri: Uri,
+    subject: Subject,
+) -> Result<Response> {
+    let table = subject.table()?;
+    let name = uri.path().rsplit('/').next().unwrap_or_default();
+    let wanted = Wanted::file(name).ok_or_else(|| Failure::new(StatusCode::NOT_FOUND, "Unknown metadata file"))?;
+
+    // The file is derived for each request, and DuckDB fails if its size differs from an announced one.
+    if method == Method::HEAD {
+        return Ok(StatusCode::OK.into_response());
+    }
+    load(&rest, &subject.prefix, &table, wanted).await
+}
+
+async fn load(rest: &RestState, prefix: &Prefix, [namespace, name]: &[String; 2], wanted: Wanted) -> Result<Response> {
+    let body = rest.catalogs.load(&prefix.sink, [namespace, name], prefix.pinned_ms, wanted).await?;
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }

@@ -5,5 +5,5 @@ mod handlers;
 mod prefix;
 
 pub(crate) use error::{has_path, in_specified_form};
-pub(crate) use handlers::{config, namespace, namespaces, table, tables};
+pub(crate) use handlers::{config, file, namespace, namespaces, table, tables};
 pub(crate) use prefix::sink_of;

@@ -46,7 +46,7 @@ impl Peers {
             self.client.get_or_try_init(|| async { self.make_client() }).await.map_err(PeerError::Unreachable)?;
         let mut request = client.request(parts.method.clone(), self.url(address, parts)?).header(FORWARDED, "true");
         // Forwarding `Host` makes the `Location` of a new connector name the worker that the user called.
-        for name in [header::AUTHORIZATION, header::CONTENT_TYPE, header::ACCEPT, header::HOST] {
+        for name in [header::AUTHORIZATION, header::CONTENT_TYPE, header::ACCEPT, header::HOST, header::USER_AGENT] {
             if let Some(value) = parts.headers.get(&name) {
                 request = request.header(name, value);
             }

@@ -155,13 +155,14 @@ pub(crate) static UI: &[Route] = routes! {
     GET    "/ui/{file}" => ui::asset, Read, Local;
 };
 
-/// The Iceberg REST catalog. Apache Iceberg's OpenAPI document describes it.
+/// The Iceberg REST catalog. Apache Iceberg's OpenAPI document describes it, apart from the metadata files.
 pub(crate) static CATALOG: &[Route] = routes! {
     GET    "/iceberg/v1/config" => catalog::config, Read, Warehouse;
     GET    "/iceberg/v1/{prefix}/namespaces" => catalog::namespaces, Read, Warehouse;
     GET    "/iceberg/v1/{prefix}/namespaces/{namespace}" => catalog::namespace, Read, Warehouse;
     GET    "/iceberg/v1/{prefix}/namespaces/{namespace}/tables" => catalog::tables, Read, Warehouse;
     GET    "/iceberg/v1/{prefix}/namespaces/{namespace}/tables/{table}" => catalog::table, Read, Warehouse;
+    GET    "/iceberg/v1/{prefix}/namespaces/{namespace}/tables/{table}/metadata/{file}" => catalog::file, Read, Warehouse;
 };
 
 /// The schema registry: under `/registry` on the REST listener, and at the root of its own listener.
