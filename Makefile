@@ -112,6 +112,7 @@ test-slow: ## the tests that are too slow for CI, on the same build: make test-s
 	@$(INSTALL_full)
 	@case query_engines in *"$(AREA)"*) scripts/setup-test-tools.sh engines ;; esac
 	@case dbt in *"$(AREA)"*) scripts/setup-test-tools.sh dbt ;; esac
+	@case catalog_reads in *"$(AREA)"*) scripts/setup-test-tools.sh duckdb-1.5 ;; esac
 	scripts/rust-tests.sh workspace --no-run
 	scripts/slow-tests.sh "$(AREA)" '$(SLOW_RUST)' $(WORKERS) $(ARGS)
 
@@ -175,6 +176,7 @@ test-rust: ## only clippy and the Rust tests; ARGS go to nextest
 test-foreign: ## only the foreign-client suites, with their slow tests; ARGS go to pytest
 	@scripts/setup-test-tools.sh test
 	@scripts/setup-test-tools.sh engines
+	@scripts/setup-test-tools.sh duckdb-1.5
 	@scripts/java-host.sh
 	$(FOREIGN_BUILD)
 	$(PYTEST) tests/foreign -m "not long" $(WORKERS) $(ARGS)

@@ -22,7 +22,7 @@ from verify import TABLE as WIDE_TABLE
 # isort: split
 import iceberg_servers
 import postgres
-from iceberg_readers import Warehouse, duckdb_process, duckdb_query
+from iceberg_readers import DUCKDB, Warehouse, duckdb_process, duckdb_query
 
 # The values of each build, by the figure's name.
 Figures = dict[str, dict[str, float]]
@@ -161,9 +161,9 @@ def space(builds: Builds, size: float) -> Figures:
 
 def query_cpu_seconds(warehouse: Warehouse, query: str, expected: str | None) -> float:
     duckdb_query(warehouse, TOPIC, "SELECT 1")
-    before = cpu_seconds(duckdb_process().pid)
+    before = cpu_seconds(duckdb_process(DUCKDB).pid)
     runs = 0
-    while (used := float(cpu_seconds(duckdb_process().pid) - before)) < QUERY_CPU_SECONDS:
+    while (used := float(cpu_seconds(duckdb_process(DUCKDB).pid) - before)) < QUERY_CPU_SECONDS:
         (row,) = duckdb_query(warehouse, TOPIC, query).to_pylist()
         assert expected in (None, "|".join(map(str, row.values()))), (warehouse, row, expected)
         runs += 1

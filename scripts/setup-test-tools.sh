@@ -16,6 +16,7 @@
 #                                        MinIO, Azurite, fake-gcs-server
 #   scripts/setup-test-tools.sh engines  after `test`: Spark, Polars, ClickHouse and Trino, for the slow test of the guide to queries
 #   scripts/setup-test-tools.sh dbt      after `test`: dbt-duckdb, for the slow test of examples/dbt
+#   scripts/setup-test-tools.sh duckdb-1.5  after `test`: the oldest supported DuckDB, for a slow test of the catalog
 #   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver, and SeaweedFS
 #   scripts/setup-test-tools.sh api      what `build` installs, and cargo-semver-checks
 #   scripts/setup-test-tools.sh platforms  what `quick` and `python` install, and Rust for macOS and for Linux on arm64
@@ -389,13 +390,14 @@ setup_iceberg_java() { # setup_iceberg_java catalog|engine
   stamped "iceberg-$1"
 }
 
-setup_duckdb_iceberg() {
-  local requirements=tests/foreign/iceberg/duckdb-requirements.txt to=$TOOLS/duckdb-iceberg
-  stamp duckdb-iceberg $requirements && [ -d "$to" ] && return
-  say "DuckDB with its Iceberg extension into target/test-tools/duckdb-iceberg"
+setup_duckdb_iceberg() { # setup_duckdb_iceberg [duckdb-1.5]
+  local name=${1:-duckdb}
+  local requirements=tests/foreign/iceberg/$name-requirements.txt to=$TOOLS/$name-iceberg
+  stamp "$name-iceberg" "$requirements" && [ -d "$to" ] && return
+  say "DuckDB with its Iceberg extension into target/test-tools/$name-iceberg"
   rm -rf "$to"
-  "$VENV/bin/pip" -q --disable-pip-version-check install --no-deps --target "$to" -r $requirements
-  stamped duckdb-iceberg
+  "$VENV/bin/pip" -q --disable-pip-version-check install --no-deps --target "$to" -r "$requirements"
+  stamped "$name-iceberg"
 }
 
 setup_engines() {
@@ -611,6 +613,7 @@ case "${1:-test}" in
   test) setup_test ;;
   engines) setup_engines; setup_trino ;;
   dbt) setup_dbt ;;
+  duckdb-1.5) setup_duckdb_iceberg duckdb-1.5 ;;
   long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; setup_django; setup_dataframes; setup_java_long ;;
   deploy) require_linux; want_build; want_package; want_java; want_venv; want openssl openssl; want_guest; apt_install; check_cargo
     setup_python; setup_prometheus; setup_helm; setup_seaweedfs; setup_orchestrators ;;

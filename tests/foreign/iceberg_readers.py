@@ -24,6 +24,7 @@ import levada
 
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx512m"]
 S3_KEY, S3_SECRET, S3_REGION = "key", "secret", "us-east-1"
+DUCKDB, OLDEST_DUCKDB = "duckdb", "duckdb-1.5"
 
 
 def classpath(tool):
@@ -83,24 +84,29 @@ def with_pyiceberg(warehouse, table, filters):
 
 
 @functools.cache
-def duckdb_process():
-    environment = {**os.environ, "PYTHONPATH": str(levada.TOOLS / "duckdb-iceberg")}
+def duckdb_process(name):
+    packages = levada.TOOLS / f"{name}-iceberg"
+    assert packages.exists(), f"{packages} is missing: run scripts/setup-test-tools.sh {'test' if name == DUCKDB else name}"
+
+    environment = {**os.environ, "PYTHONPATH": str(packages)}
     script = pathlib.Path(__file__).with_name("iceberg") / "duckdb_reader.py"
     return subprocess.Popen([sys.executable, script], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
 
 
-def duckdb_query(warehouse, table, query):
+def duckdb_query(warehouse, table, query, reader=DUCKDB):
     """Runs `query`, in which `{table}` stands for the table."""
     statements, source = [], f"iceberg_scan('{warehouse.directory(table)}')"
     if warehouse.s3:
         statements.append(f"CREATE OR REPLACE SECRET (TYPE s3, KEY_ID '{S3_KEY}', SECRET '{S3_SECRET}', REGION '{S3_REGION}', "
                           f"ENDPOINT '{urllib.parse.urlsplit(warehouse.s3).netloc}', URL_STYLE 'path', USE_SSL false)")
     if warehouse.uri:
+        # After a concurrent commit DuckDB would open an earlier metadata file, which this catalog has only in memory.
+        statements.append("SET SESSION iceberg_use_metadata_log = false")
         statements.append("DETACH DATABASE IF EXISTS lake")
         statements.append(f"ATTACH '' AS lake (TYPE iceberg, ENDPOINT '{warehouse.uri}', AUTHORIZATION_TYPE 'none', "
                           "ACCESS_DELEGATION_MODE 'none')")
         source = f"lake.{table}"
-    process = duckdb_process()
+    process = duckdb_process(reader)
     process.stdin.write(json.dumps([*statements, query.replace("{table}", source)]).encode() + b"\n")
     process.stdin.flush()
     try:

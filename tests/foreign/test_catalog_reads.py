@@ -22,9 +22,17 @@ from pyiceberg.exceptions import BadRequestError, NoSuchTableError
 
 import admin
 import connect
+import iceberg_servers
 import levada
-from iceberg_readers import JAVA, Warehouse, classpath, duckdb_query
-from test_changes import create, pg, source  # noqa: F401
+from iceberg_readers import (
+    DUCKDB,
+    JAVA,
+    OLDEST_DUCKDB,
+    Warehouse,
+    classpath,
+    duckdb_query,
+)
+from test_changes import FILES, create, pg, source  # noqa: F401
 from test_changes_edges import cli
 from test_changes_random import SEEDS, SLOW
 from test_moments import UPSERT, iceberg_sink, run_command
@@ -96,8 +104,9 @@ def check_against_specification(responses: list[tuple[str, Any]]) -> None:
 class Transfers:
     """Moves money between two tables, beside idle ones. The sum of `moves` counts the transfers."""
 
-    def __init__(self, request: Any, server: Any, tables: int, seed: int) -> None:
+    def __init__(self, request: Any, server: Any, tables: int, seed: int, catalog: Warehouse | None = None, reader: str = DUCKDB) -> None:
         self.request, self.server = request, server
+        self.reader = reader
         self.dice = random.Random(seed)
         self.pair = [f"t{number}" for number in self.dice.sample(range(tables), 2)]
         self.count = 0
@@ -107,7 +116,8 @@ class Transfers:
 
         self.node = self.asked = request.getfixturevalue("daemons")()
         self.warehouse = self.node.directory / "current"
-        create(self.node, shop=source(server), current=current_sink(self.warehouse))
+        sink = iceberg_sink(catalog) | UPSERT | {"iceberg.control.commit.interval-ms": "200"} if catalog else current_sink(self.warehouse)
+        create(self.node, shop=source(server), current=sink)
         run_command(self.node, "freshness", "current", "--moment", "--wait", "100s")
 
     @contextlib.contextmanager
@@ -132,15 +142,15 @@ class Transfers:
     def read(self, relations: list[str], setup: str = "") -> tuple[int, int]:
         """The money and the number of transfers."""
         query = f"{setup} SELECT a.amount + b.amount AS money, a.moves FROM {relations[0]} a JOIN {relations[1]} b USING (id)"
-        (row,) = duckdb_query(Warehouse(""), "", query).to_pylist()
+        (row,) = duckdb_query(Warehouse(""), "", query, self.reader).to_pylist()
         return row["money"], row["moves"]
 
-    def read_catalog(self) -> int:
+    def read_catalog(self, setup: str = "") -> int:
         """The number of transfers that a plain join sees, or -1 while the node does not respond."""
-        attach = (f"DETACH DATABASE IF EXISTS shop; SET iceberg_use_metadata_log = {self.dice.random() < 0.7};"
+        attach = ("DETACH DATABASE IF EXISTS shop;"
                   f"ATTACH 'current' AS shop (TYPE iceberg, ENDPOINT '{self.asked.rest_url}/iceberg', AUTHORIZATION_TYPE 'none');")
         try:
-            money, moves = self.read([f"shop.public.{table}" for table in self.pair], attach)
+            money, moves = self.read([f"shop.public.{table}" for table in self.pair], attach + setup)
         except AssertionError as error:
             if not any(text in str(error) for text in ("onnect", "503", "ServiceUnavailable")):
                 raise
@@ -169,6 +179,14 @@ class Transfers:
         wanted, deadline = self.count, time.monotonic() + 120
         while self.read_catalog() < wanted:
             assert time.monotonic() < deadline, cli(self.asked, "freshness", "current", "--moment")
+
+    def read_in_long_transactions(self) -> None:
+        """The second table is first read once it has had later commits."""
+        setup = f"BEGIN; FROM shop.public.{self.pair[0]}; SELECT sleep_ms(1000);"
+        seen: set[int] = set()
+        while len(seen) < 3:
+            seen.add(self.read_catalog(setup))
+            assert -1 not in seen
 
     def show_that_paths_fail(self) -> None:
         paths = [f"iceberg_scan('{self.warehouse}/shop/public/{table}')" for table in self.pair]
@@ -236,9 +254,32 @@ def test_every_sum_balances_in_a_plain_query(request: Any, pg: Any, tables: int,
     levada.wait_for(lambda: transfers.read_catalog() == transfers.count, 60, "the last transfer")
 
 
+def test_every_sum_balances_if_the_sinks_catalog_has_no_metadata_files(request: Any, pg: Any, scratch: Path) -> None:  # noqa: F811
+    with iceberg_servers.servers(scratch) as (in_memory, _):
+        transfers = Transfers(request, pg, 2, 0, in_memory)
+        with transfers.running():
+            transfers.read_in_long_transactions()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_files", [True, False])
+def test_the_oldest_duckdb_reads_the_catalog_and_the_views(request: Any, pg: Any, scratch: Path, has_files: bool) -> None:  # noqa: F811
+    with iceberg_servers.servers(scratch) as (in_memory, _):
+        transfers = Transfers(request, pg, 2, 0, None if has_files else in_memory, OLDEST_DUCKDB)
+        with transfers.running():
+            transfers.read_in_long_transactions()
+            transfers.read_while(Transfers.migrate)
+
+        create(transfers.node, lake=FILES | {"path": "lake"}, history=iceberg_sink(Warehouse(str(scratch / "history"))))
+        wait_until_complete(transfers.node, "shop")
+        for sink in ("lake", "history", "current") if has_files else ("lake", "history"):
+            views = cli(transfers.node, "pipelines", "sql", "shop", "--sink", sink).stdout
+            assert transfers.read(transfers.pair, views) == (MONEY, transfers.count), sink
+
+
 def test_the_catalog_follows_the_tables_under_their_own_names(daemons: Any, pg: Any) -> None:  # noqa: F811
     odd = ("Mein Schema", "a.b/c+d 注文")
-    tables = ["orders", "old", "dropped", f'"{odd[0]}"."{odd[1]}"']
+    tables = ["orders", "old", "dropped", '"Misc."', f'"{odd[0]}"."{odd[1]}"']
     pg.sql(f'CREATE SCHEMA "{odd[0]}"; CREATE TABLE unused (id int PRIMARY KEY);'
            + "".join(f"CREATE TABLE {table} (id int PRIMARY KEY); INSERT INTO {table} VALUES (1);" for table in tables))
     node = daemons()
@@ -247,9 +288,10 @@ def test_the_catalog_follows_the_tables_under_their_own_names(daemons: Any, pg: 
     wait_until_complete(node, "shop")
 
     catalog = open_catalog(node)
-    before = {odd, *(("public", name) for name in ("orders", "old", "dropped", "unused"))}
+    before = {odd, *(("public", name) for name in ("orders", "old", "dropped", "Misc.", "unused"))}
     assert listed(catalog) == listed(open_catalog(node, "history")) == before
     assert (ids(catalog, *odd), ids(catalog, "public", "unused")) == ([1], [])
+    assert ids(catalog, "public", "Misc.") == ids(open_catalog(node, "history"), "public", "Misc.") == [1]
     assert catalog.table_exists("public.orders")
 
     dropped = connect.Connect(catalog.url("")).call("DELETE", "namespaces/public/tables/orders")

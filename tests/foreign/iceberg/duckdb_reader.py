@@ -15,8 +15,6 @@ for name in ("avro", "httpfs", "iceberg"):
     (file,) = PACKAGES.glob(f"duckdb_extension_{name}/extensions/*/{name}.duckdb_extension")
     database.load_extension(str(file))
 database.execute("SET GLOBAL enable_external_file_cache = false")
-# After a concurrent commit DuckDB would open an earlier metadata file, which the REST catalog of the tests has only in memory.
-database.execute("SET GLOBAL iceberg_use_metadata_log = false")
 
 for line in sys.stdin:
     try:
