@@ -70,13 +70,13 @@ def rows_in_database(server):
     return {view: in_order(rows(table)) for view, table in TABLES.items()}
 
 
-def rows_in_views(worker, sink, warehouse=None, pipeline="shop"):
+def rows_in_views(worker, sink, warehouse=None, pipeline="shop", unread=None):
     """The rows of each view, or DuckDB's error. Only one of the two DuckDBs has the extensions for Iceberg and S3."""
     response = worker.get(f"/v1/pipelines/{pipeline}/sql?sink={sink}")
     if response.status != 200:
         return response.text
 
-    script, names = response.body["sql"], [view["name"] for view in response.body["views"]]
+    script, names = response.body["sql"], [view["name"] for view in response.body["views"] if view["name"] != unread]
     try:
         if warehouse:
             read = {name: duckdb_query(warehouse, "", f"{script}FROM {quoted(name)}") for name in names}
@@ -188,9 +188,12 @@ def test_the_views_of_other_targets_equal_the_database(daemons, pg, store, bucke
     }[target]
     worker = create(daemon, shop=source(pg, preset=sink["preset"]), lake=sink)
 
+    # Only a mirror's paths have the tables' own names, and DuckDB opens none with a double quote.
+    unread = ODD if target == "mirror" else None
     for statements in (CHANGES, MIGRATIONS):
         pg.sql(statements)
-        eventually(lambda: rows_in_views(worker, "lake", warehouse), rows_in_database(pg), worker)
+        expected = {view: rows for view, rows in rows_in_database(pg).items() if view != unread}
+        eventually(lambda: rows_in_views(worker, "lake", warehouse, unread=unread), expected, worker)
 
     assert "hunter2" not in worker.get("/v1/pipelines/shop/sql").text
 

@@ -172,6 +172,15 @@ impl TopicFolder {
         self.is_unwritten && self.extent == Ok(Extent::Latest)
     }
 
+    /// Whether DuckDB may fail to open its Iceberg table, which must not cost the other tables their views. DuckDB parses the
+    /// path as a quoted name, and a mirror's path is a guess if its schema may end at several dots.
+    fn has_doubtful_path(&self, format: FolderFormat) -> bool {
+        let has_quote = self.path.as_ref().is_some_and(|path| path.contains('"'));
+        let has_dots = self.table_and_schema().is_some_and(|(table, _)| table.contains('.'));
+
+        format == FolderFormat::Iceberg && (has_quote || (has_dots && matches!(self.contents, Contents::Rows(_))))
+    }
+
     pub(crate) fn has_current_rows(&self) -> bool {
         !matches!(self.contents, Contents::Records)
     }
@@ -324,11 +333,19 @@ impl ViewScript {
         self.sql.extend(is_unrecorded.then_some(UNRECORDED));
         self.sql.extend(query.has_fixed_files.then_some(FIXED_FILES));
         if folder.requires_files() {
-            self.sql.extend([AWAITS_FILES, &query.unchecked_view(&name), "\n"]);
-        } else {
-            self.sql.extend((!folder.has_data && !matches!(shown, Subject::Moment(_))).then_some(CHECKS_FOR_FILES));
-            self.sql.extend([query.view(&name).as_str(), "\n"]);
+            self.sql.push_str(AWAITS_FILES);
+        } else if !folder.has_data && !matches!(shown, Subject::Moment(_)) {
+            self.sql.push_str(CHECKS_FOR_FILES);
         }
+
+        let view = if folder.has_doubtful_path(format) {
+            query.deferred().unchecked_view(&name)
+        } else if folder.requires_files() {
+            query.unchecked_view(&name)
+        } else {
+            query.view(&name)
+        };
+        self.sql.extend([view.as_str(), "\n"]);
         self.views.push(TableView { name, topic, table, current_rows, out_of_step: None, is_unrecorded });
     }
 
@@ -510,6 +527,16 @@ mod tests {
     #[test]
     fn a_view_of_all_changes_does_not_have_the_name_of_its_table() {
         assert_eq!(view_names(&[folder("public.orders", Contents::Records)], false), ["orders_records"]);
+    }
+
+    #[test]
+    fn an_iceberg_table_with_a_doubtful_path_is_opened_only_when_its_view_is_read() {
+        for (table, path, is_deferred) in [("a.t", "/a/t", false), ("a.t", "/a/t\"", true), ("a.b.t", "/a/b.t", true)] {
+            let folders = [TopicFolder { path: Some(path.to_owned()), ..folder(table, Contents::Rows(None)) }];
+            let script = ViewScript::of("/".to_owned(), FolderFormat::Iceberg, &folders, Subject::Present, false);
+
+            assert_eq!(script.sql.contains("FROM query(if("), is_deferred, "{}", script.sql);
+        }
     }
 
     #[test]

@@ -85,12 +85,13 @@ impl Query {
     /// The statements that create a view which fails with `message` whenever a query names it. It fails when it is bound,
     /// because DuckDB may skip an error in a row, and would reject a column before it got that far.
     pub fn failing_view(name: &str, message: &str) -> String {
-        let select = format!(
-            "FROM query(if(getvariable('{CREATES_VIEW}'), 'SELECT NULL AS unavailable', error({})))",
-            literal(message)
-        );
-
+        let select = unless_created(&format!("error({})", literal(message)));
         Self { variables: Vec::new(), select, has_fixed_files: false }.unchecked_view(name)
+    }
+
+    /// Makes its [`Self::unchecked_view`] open nothing before it is read, so that its failure does not end the script.
+    pub fn deferred(self) -> Self {
+        Self { select: unless_created(&literal(&self.select)), ..self }
     }
 
     /// The query for the rows of several views, each with its label in the first `column`. They may have different columns.
@@ -118,6 +119,11 @@ impl Query {
     pub fn unchecked_view(&self, name: &str) -> String {
         format!("SET VARIABLE {CREATES_VIEW} = true;\n{}\nRESET VARIABLE {CREATES_VIEW};", self.view(name))
     }
+}
+
+/// A query that runs the one in the expression `text`, except while its view is created.
+fn unless_created(text: &str) -> String {
+    format!("FROM query(if(getvariable('{CREATES_VIEW}'), 'SELECT NULL AS unavailable', {text}))")
 }
 
 impl fmt::Display for Query {
