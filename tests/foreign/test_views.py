@@ -23,6 +23,7 @@ SCHEMA = """
     CREATE TABLE visits (page text, seconds int);
     CREATE TABLE unused (id int PRIMARY KEY, name text);
     CREATE TABLE unused_log (line text);
+    CREATE TABLE never_used (id int PRIMARY KEY);
     CREATE TABLE "it's ""odd"" -- [*]" ("the ""key""\" int PRIMARY KEY, "o'clock" text, __op text);
     CREATE SCHEMA archive;
     CREATE TABLE archive.visits (id int PRIMARY KEY);
@@ -50,7 +51,7 @@ MIGRATIONS = """
     INSERT INTO unused VALUES (1, 'first');
 """
 TABLES = {"customers": "customers", "orders": "orders", "public_visits": "visits", "archive_visits": "archive.visits",
-          "unused": "unused", "unused_log": "unused_log", ODD: ODD}
+          "unused": "unused", "unused_log": "unused_log", "never_used": "never_used", ODD: ODD}
 
 
 def quoted(name):
@@ -69,13 +70,13 @@ def rows_in_database(server):
     return {view: in_order(rows(table)) for view, table in TABLES.items()}
 
 
-def rows_in_views(worker, sink, warehouse=None, pipeline="shop"):
+def rows_in_views(worker, sink, warehouse=None, pipeline="shop", unread=None):
     """The rows of each view, or DuckDB's error. Only one of the two DuckDBs has the extensions for Iceberg and S3."""
     response = worker.get(f"/v1/pipelines/{pipeline}/sql?sink={sink}")
     if response.status != 200:
         return response.text
 
-    script, names = response.body["sql"], [view["name"] for view in response.body["views"]]
+    script, names = response.body["sql"], [view["name"] for view in response.body["views"] if view["name"] != unread]
     try:
         if warehouse:
             read = {name: duckdb_query(warehouse, "", f"{script}FROM {quoted(name)}") for name in names}
@@ -144,6 +145,17 @@ def test_the_views_of_files_and_of_a_history_equal_the_database_through_migratio
     with duckdb.connect(config={"file_search_path": str(shutil.copytree(daemon.directory / "o'lake [1]", tmp_path / "copy"))}) as sql:
         assert in_order(sql.sql(remedy).to_arrow_table().to_pylist()) == rows_in_database(pg)["orders"]
 
+    # A sink that has written nothing shows only the tables that are empty.
+    for name, idle in {"idle_files": files | {"path": "idle"}, "idle_tables": HISTORY | Warehouse(str(tmp_path / "idle")).sink_keys()}.items():
+        assert worker.call("POST", "/connectors", {"name": name, "config": idle, "initial_state": "STOPPED"}).status == 201
+        script = worker.get(f"/v1/connectors/{name}/sql?unite_schemas=true").body["sql"]
+        with duckdb.connect() as sql:
+            sql.execute(script)
+            assert sql.execute("FROM never_used").fetchall() == []
+            for query in ("FROM public_orders WHERE id = 1", "SELECT count(*) FROM orders"):
+                with pytest.raises(duckdb.Error, match="orders has rows that its sink had not written"):
+                    sql.execute(query).fetchall()
+
     # This sink continues the files of the first, and has no reason to write one.
     assert worker.call("DELETE", "/connectors/lake").status == 204
     create(daemon, again=files)
@@ -176,9 +188,12 @@ def test_the_views_of_other_targets_equal_the_database(daemons, pg, store, bucke
     }[target]
     worker = create(daemon, shop=source(pg, preset=sink["preset"]), lake=sink)
 
+    # Only a mirror's paths have the tables' own names, and DuckDB opens none with a double quote.
+    unread = ODD if target == "mirror" else None
     for statements in (CHANGES, MIGRATIONS):
         pg.sql(statements)
-        eventually(lambda: rows_in_views(worker, "lake", warehouse), rows_in_database(pg), worker)
+        expected = {view: rows for view, rows in rows_in_database(pg).items() if view != unread}
+        eventually(lambda: rows_in_views(worker, "lake", warehouse, unread=unread), expected, worker)
 
     assert "hunter2" not in worker.get("/v1/pipelines/shop/sql").text
 
