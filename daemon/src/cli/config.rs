@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     config::{ConfigFile, Inputs, Settings, Source, USUAL_FILE, all_keys, redacted},
-    input_file::{not_utf8, read_bytes},
+    input_file::{not_utf8, read_regular},
 };
 use serde_json::json;
 use std::{
@@ -52,7 +52,7 @@ pub(super) fn settings(flags: &Flags) -> Result<Settings, CliError> {
 
 /// Java writes properties files in ISO 8859-1.
 fn config_file(path: &Path) -> io::Result<ConfigFile> {
-    let text = match String::from_utf8(read_bytes(path)?) {
+    let text = match String::from_utf8(read_regular(path)?) {
         Ok(text) => text,
         Err(other) if path.extension().is_some_and(|extension| extension == "properties") => {
             other.as_bytes().iter().copied().map(char::from).collect()

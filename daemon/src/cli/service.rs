@@ -5,7 +5,7 @@
 use super::{CliError, config, node_args::Inputs, output};
 use crate::{
     config::{Settings, Source, keys},
-    input_file::read_bytes,
+    input_file::read_regular,
 };
 use std::{io::ErrorKind, path::Path};
 
@@ -19,7 +19,7 @@ pub(super) fn settings(flags: &Inputs) -> Result<Settings, CliError> {
         return Ok(own);
     }
 
-    match read_bytes(Path::new(CONFIG_FILE)).map_err(|cause| cause.kind()) {
+    match read_regular(Path::new(CONFIG_FILE)).map_err(|cause| cause.kind()) {
         Err(ErrorKind::NotFound) => return Ok(own),
         Err(ErrorKind::PermissionDenied) => {
             return Err(CliError::config(format!(

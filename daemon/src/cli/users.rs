@@ -30,7 +30,7 @@ use levada_kafka_wire::{
 use levada_rest::auth::{Secret, check_users_file, is_name, line_of, with_line};
 use std::{
     fmt::Write as _,
-    io::{self, Read, Write},
+    io::{self, Write},
     num::NonZeroU32,
     path::Path,
     sync::Arc,
@@ -79,13 +79,7 @@ fn random_secret() -> String {
 /// generated.
 fn password(add: &UsersAdd) -> Result<(String, bool), CliError> {
     let Some(path) = &add.password_file else { return Ok((random_secret(), true)) };
-    let mut text = String::new();
-    let read = if path.as_os_str() == "-" {
-        io::stdin().read_to_string(&mut text).map(drop)
-    } else {
-        input_file::read(path).map(|content| text = content)
-    };
-    read.map_err(|cause| CliError::unreadable(path, &cause))?;
+    let text = input_file::read_input(path).map_err(|cause| CliError::unreadable(path, &cause))?;
     let password = text.lines().next().unwrap_or_default().to_owned();
     if password.is_empty() {
         return Err(CliError::config(format!("{} has no password in its first line", path.display())));

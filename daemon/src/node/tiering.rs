@@ -71,8 +71,8 @@ fn checkpoints(settings: &Settings) -> Result<Option<CheckpointSettings>, NodeEr
     if is_in(Path::new(settings.get(node::DATA_DIR))) {
         return Err(invalid("is in the data directory, and would be lost with it; keep the key outside of it"));
     }
-    let content =
-        crate::input_file::read_bytes(Path::new(file)).map_err(|cause| invalid(&format!("cannot be read: {cause}")))?;
+    let content = crate::input_file::read_regular(Path::new(file))
+        .map_err(|cause| invalid(&format!("cannot be read: {cause}")))?;
     let key = content.trim_ascii();
     if key.len() < KEY_BYTES {
         return Err(invalid("has fewer than 32 characters; create it with `openssl rand -base64 32`"));

@@ -4,9 +4,9 @@
 //! the data in the drive's cache there (invariant 1).
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Read};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, FileTypeExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -55,6 +55,11 @@ impl RealDisk {
             compute: Pool::new("log-compute", COMPUTE_THREADS),
             relief: Mutex::new(None),
         }
+    }
+
+    /// Opens a file to be read once, from its start to its end. Unlike the files of [`Disk`], it may be a pipe.
+    pub fn open_stream(path: &Path) -> io::Result<impl Read + use<>> {
+        File::open(path)
     }
 
     /// Runs `open`, which needs a file descriptor. If the process has none left, this closes unused files or waits
@@ -238,7 +243,14 @@ impl DiskFile for RealFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
+        let metadata = self.file.metadata()?;
+
+        // The system reports a length of 0, so a pipe would pass for an empty file.
+        if metadata.file_type().is_fifo() {
+            let message = "it is a pipe, which can be read only once; use a regular file";
+            return Err(io::Error::new(io::ErrorKind::NotSeekable, message));
+        }
+        Ok(metadata.len())
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
