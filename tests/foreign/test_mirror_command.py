@@ -228,6 +228,7 @@ def test_a_mirror_names_the_transactions_that_it_waits_for_and_verifies_a_table_
         shop.mirror("sqlite:copy.db")
         levada.wait_for(lambda: "pg_stat_activity" in str(shop.rest.get(f"/v1/mirrors/{shop.name}").body["causes"]), 60, "the wait is reported")
     rows = verified(shop.mirror("sqlite:copy.db", "--wait"))
+    assert "is a mirror" in shop.levada("freshness", shop.name, "--moment", code=2)
     assert (rows["orders"], rows["rush_orders"]) == (3, 2)
     levada.wait_for(lambda: shop.rest.get(f"/v1/mirrors/{shop.name}").body["health"] == "HEALTHY", 60, "the report is withdrawn")
 

@@ -83,11 +83,11 @@ pub(super) fn run(arguments: &FreshnessArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
     let waiter =
         Waiter { rest: &rest, started: Instant::now(), limit: Duration::from_millis(arguments.wait.unwrap_or(0)) };
+    let mirror = block_on(connectors_of(&rest, &arguments.connector))?;
     if arguments.moment {
-        return print_moment(&waiter, arguments);
+        return if mirror.is_some() { Err(no_moment_of_mirror(arguments)) } else { print_moment(&waiter, arguments) };
     }
 
-    let mirror = block_on(connectors_of(&rest, &arguments.connector))?;
     let connector = mirror.map_or_else(|| arguments.connector.clone(), |mirror| mirror.source());
 
     let select = |data: &Value| arguments.selected(data);
@@ -199,6 +199,14 @@ fn shortfall(copies: &[CopyFreshness], arguments: &FreshnessArgs) -> Option<Stri
         late.table,
         units::timestamp(until),
         Action::levada("why", &[], &[])
+    ))
+}
+
+fn no_moment_of_mirror(arguments: &FreshnessArgs) -> CliError {
+    let name = &arguments.connector;
+    CliError::config(format!(
+        "{name} is a mirror, and only a sink with preset=changes has a moment; to see how current its tables are, run `{}`",
+        Action::levada("freshness", &[name], &[])
     ))
 }
 
