@@ -84,7 +84,12 @@ def test_the_command_proves_the_setup(daemons: Any, service: str) -> None:
 
         receiver.not_before = 0
         assert "200 OK" in cli(daemon, "alerts", "test").stdout
-        assert "This is a test" in str(receiver.messages)
+        first, *later = receiver.messages
+        assert "This is a test" in str(first)
+
+        # An incident would escalate until someone resolves it.
+        resolved = [("resolve", first["dedup_key"])] if service == "pagerduty" else []
+        assert [(message["event_action"], message["dedup_key"]) for message in later] == resolved
 
 
 def test_a_wrong_url_is_rejected_at_the_start_and_not_printed(tmp_path: Any) -> None:

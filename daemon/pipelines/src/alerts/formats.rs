@@ -22,7 +22,8 @@ pub(super) fn body(target: &Target, message: &Message, node_url: &str) -> Value 
 
     match target.format {
         Format::Json => plain(message, &link),
-        Format::Slack => slack(message, &link),
+        Format::Slack if target.is_mattermost() => chat(message, &link, inert_in_mattermost),
+        Format::Slack => chat(message, &link, inert_in_slack),
         Format::Teams => teams(message, &link),
         Format::PagerDuty => pagerduty(message, &link, node_url, &target.routing_key),
     }
@@ -84,7 +85,7 @@ fn footer(message: &Message) -> String {
 }
 
 /// Only `text` means the same to Slack, Mattermost and Discord. In a code block, none of them interprets Markdown.
-fn slack(message: &Message, link: &str) -> Value {
+fn chat(message: &Message, link: &str, inert: fn(&str) -> String) -> Value {
     let render = |message: &Message| {
         let block = inert(&paragraphs(message).join("\n"));
         format!("*{}*\n```\n{block}\n```\n{}\n{link}", title(message), footer(message))
@@ -110,7 +111,7 @@ fn slack(message: &Message, link: &str) -> Value {
 }
 
 /// A text that mentions nobody, has no link in Slack's syntax, and cannot end a code block.
-fn inert(text: &str) -> String {
+fn inert_in_slack(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for (index, character) in text.char_indices() {
         match character {
@@ -124,6 +125,25 @@ fn inert(text: &str) -> String {
         }
     }
     safe
+}
+
+/// Mattermost shows a code block as it is, entities too, and looks for no mention in it. It only rewrites Slack's
+/// `<!channel>` and `<@user>` there.
+fn inert_in_mattermost(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for (index, character) in text.char_indices() {
+        match character {
+            '<' if is_slack_mention(&text[index + 1..]) => safe.extend(['<', ZERO_WIDTH_SPACE]),
+            '`' if safe.ends_with("``") => safe.extend([ZERO_WIDTH_SPACE, '`']),
+            other => safe.push(other),
+        }
+    }
+    safe
+}
+
+/// Whether the text after a `<` makes it a mention. SQL's operator `<@` is followed by a space or a quote.
+fn is_slack_mention(rest: &str) -> bool {
+    rest.strip_prefix(['!', '@']).is_some_and(|name| name.starts_with(char::is_alphanumeric))
 }
 
 /// Unlike a `TextBlock`, a `TextRun` interprets no Markdown. A mention would need an entity, of which the card has none.

@@ -64,6 +64,12 @@ impl Receiver {
         &self.settings
     }
 
+    /// Whether a message opens an incident, which escalates until it is resolved.
+    pub(super) async fn opens_incidents(&self) -> Result<bool, SendError> {
+        let url = self.resolve(URL_KEY, self.settings.url.as_deref()).await?;
+        Ok(Target::new(url, self.settings.format)?.format == Format::PagerDuty)
+    }
+
     /// Posts a message, and returns the response in one line.
     pub(super) async fn post(&self, message: &Message, now_ms: i64) -> Result<String, SendError> {
         let url = self.resolve(URL_KEY, self.settings.url.as_deref()).await?;

@@ -114,12 +114,28 @@ impl Alerts {
         };
         let message = Message { id: format!("test-{now_ms}"), status: Status::Firing, since_ms: now_ms, notice };
 
-        Some(match Box::pin(self.receiver.post(&message, now_ms)).await {
+        Some(match Box::pin(self.send_test(message, now_ms)).await {
             Ok(response) => {
                 self.store_deliveries(Deliveries { last_delivered_ms: Some(now_ms), failure: None }).await;
                 AlertTest { delivered: true, response }
             }
             Err(error) => AlertTest { delivered: false, response: error.to_string() },
+        })
+    }
+
+    /// Posts the message of a test, and resolves the incident that it opens. Returns the response.
+    async fn send_test(&self, message: Message, now_ms: i64) -> Result<String, SendError> {
+        let opens_incident = self.receiver.opens_incidents().await?;
+        let response = self.receiver.post(&message, now_ms).await?;
+        if !opens_incident {
+            return Ok(response);
+        }
+
+        time::sleep(MESSAGE_INTERVAL).await;
+        let end = Message { status: Status::Resolved, ..message };
+        Ok(match self.receiver.post(&end, now_ms).await {
+            Ok(_) => format!("{response}; its incident has been resolved"),
+            Err(error) => format!("{response}; resolve its incident in PagerDuty, because that has failed: {error}"),
         })
     }
 

@@ -109,4 +109,9 @@ impl Target {
         url.set_query(None);
         Ok(Self { url, format, routing_key })
     }
+
+    /// Whether the URL has the form of Mattermost's webhooks, which end with `/hooks/ID` on any host.
+    pub(super) fn is_mattermost(&self) -> bool {
+        self.url.path().trim_end_matches('/').rsplit('/').nth(1) == Some("hooks")
+    }
 }

@@ -407,7 +407,11 @@ fn a_rejected_message_blocks_no_other_and_alerts_are_bounded() {
 }
 
 fn rendered(seen: &Observation, format: Format) -> Value {
-    let target = Target::new(parse_url(URL_KEY, "http://127.0.0.1/?routing_key=k").unwrap(), Some(format)).unwrap();
+    rendered_for("http://127.0.0.1/?routing_key=k", seen, format)
+}
+
+fn rendered_for(url: &str, seen: &Observation, format: Format) -> Value {
+    let target = Target::new(parse_url(URL_KEY, url).unwrap(), Some(format)).unwrap();
     let notice = seen.sightings[0].notice.clone();
     body(&target, &Message { id: "1".to_owned(), status: Status::Firing, since_ms: 0, notice }, "http://127.0.0.1:8083")
 }
@@ -470,6 +474,22 @@ fn a_command_can_be_copied_from_a_chat() {
     let teams = rendered(&seen, Format::Teams);
     let blocks = teams["attachments"][0]["content"]["body"].as_array().unwrap();
     assert!(blocks.iter().any(|block| block["inlines"][0]["text"].as_str().map(str::trim) == Some(sql)));
+}
+
+#[test]
+fn a_command_can_be_copied_from_mattermost() {
+    let sql = "SELECT * FROM t WHERE a <> 'ann@example.com' AND b <@ c AND d && e;";
+    let report = Diagnostic::degraded("denied").with_remedy(Remedy::sql("Run for <!channel> <@U1> ```", sql));
+    let seen = with_cause(CauseKind::Reported, report);
+
+    let text = rendered_for("https://chat.example.com/team/hooks/abc", &seen, Format::Slack)["text"].to_string();
+    assert!(text.contains(sql), "{text}");
+    assert!(!text.contains("<!channel>"), "{text}");
+    assert!(!text.contains("<@U1>"), "{text}");
+    assert_eq!(text.matches("```").count(), 2, "{text}");
+
+    let text = rendered_for("https://hooks.slack.com/services/a/b/c", &seen, Format::Slack)["text"].to_string();
+    assert!(text.contains("a &lt;&gt; "), "{text}");
 }
 
 #[test]
