@@ -2,7 +2,7 @@
 
 use crate::store::{Bucket, aiven, confluent, numbered};
 use levada_connector_api::{
-    Config, ErrorKind, SinkConnector, SinkRecord, TopicPartition, Value,
+    Config, ErrorKind, PreviewLimits, SinkConnector, SinkRecord, TopicPartition, Value,
     testkit::{GroupOffsets, SinkRun, record},
 };
 use std::{
@@ -201,6 +201,30 @@ fn aivens_prefix_is_filled_in() {
         let names = bucket.keys();
         let date = names[0].strip_prefix("p/t/").and_then(|rest| rest.strip_suffix("/t-0-7")).unwrap();
         assert!(names.len() == 1 && date.len() == 10 && date.starts_with("20"), "{names:?}");
+    }
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn aivens_formats_write_a_tombstone_or_say_that_it_is_one() {
+    let bucket = Bucket::new();
+    let tombstone = [record("t", 0, 7, Value::Null)];
+    let limits = PreviewLimits::new(1, 1 << 20, Duration::from_secs(60));
+
+    for (format, fields, fails) in [
+        ("parquet", "key,value", true),
+        ("avro", "value", true),
+        ("parquet", "key,offset", false),
+        ("csv", "key,value", false),
+        ("json", "key,value", false),
+        ("jsonl", "value", false),
+    ] {
+        let config = bucket.aiven(&[("format.output.type", format), ("format.output.fields", fields)]);
+        assert_eq!(aiven().declare(&config).fails_on_tombstones.is_some(), fails, "{format} {fields}");
+
+        let planned = aiven().preview(&config, &tombstone, &limits).unwrap().unwrap();
+        let names_it = planned[0].error.as_ref().map(|error| error.contains("it is a tombstone"));
+        assert_eq!(names_it, fails.then_some(true), "{planned:?}");
     }
 }
 

@@ -99,6 +99,11 @@ impl Content {
         }
     }
 
+    /// Whether a record can be written only with the schema of its value, which a tombstone lacks.
+    pub(crate) fn needs_value_schema(&self) -> bool {
+        matches!(self, Self::Row { .. }) && self.has(Field::Value)
+    }
+
     /// Extracts this content from a record.
     pub fn of(&self, record: &SinkRecord, rows: &mut Rows) -> Result<Datum> {
         Ok(match self {
@@ -243,6 +248,12 @@ fn schema_of(field: Field, record: &SinkRecord) -> Result<Arc<Schema>> {
             Ok(Arc::new(Schema::new(SchemaType::String).optional()))
         }
         Field::Key => given(&record.key_schema, "key.converter"),
+        // A converter gives a tombstone no schema, so another one would not help.
+        Field::Value if record.value_schema.is_none() && record.value.is_null() => Err(FormatError::record(
+            "it is a tombstone (a record with a null value), which has no schema for this format; drop tombstones with the \
+             transform io.confluent.connect.transforms.TombstoneHandler and behavior=ignore, or keep them with \
+             format.output.type=jsonl",
+        )),
         Field::Value => given(&record.value_schema, "value.converter"),
         Field::Offset | Field::Timestamp => Ok(plain(SchemaType::Int64)),
         Field::Headers => Ok(Arc::new(Schema::map(plain(SchemaType::String), plain(SchemaType::String)))),

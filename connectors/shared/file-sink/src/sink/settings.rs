@@ -151,8 +151,12 @@ impl Settings {
     pub fn declaration(&self) -> Declaration {
         let mut declared = Declaration::default();
         let setting = |key: &str, value: &str| vec![(key.to_owned(), value.to_owned())];
-        declared.fails_on_tombstones =
-            (self.nulls == Nulls::Fail).then(|| setting("behavior.on.null.values", "ignore"));
+        declared.fails_on_tombstones = match self.nulls {
+            Nulls::Fail => Some(setting("behavior.on.null.values", "ignore")),
+            Nulls::Keep if self.kinds.iter().any(|kind| kind.content.needs_value_schema()) => Some(Vec::new()),
+            Nulls::Keep | Nulls::Ignore(_) | Nulls::Write(_) => None,
+        };
+
         let Rotation { records, interval_ms, schedule_ms, age_ms, .. } = self.rotation;
         // With the records' own time, `rotate.interval.ms` closes a file only when a later record arrives.
         let timer = schedule_ms.or(age_ms).or(interval_ms.filter(|_| self.layout.uses_clock()));
