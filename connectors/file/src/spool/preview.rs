@@ -1,12 +1,13 @@
-//! The first records of the waiting files, and their findings. No file is marked or moved.
+//! The first records of the files that are there, and their findings. No file is marked or moved.
 
 use super::{config::TaskSettings, directory::InputFile, headers::FileHeaders, reading::describe, sample};
 use levada_connector_api::{ConnectorError, Diagnostic, PreviewLimits, Result, SourcePreview};
-use levada_connector_importer::{TopicColumns, Verdict};
+use levada_connector_importer::{TopicColumns, Verdict, kinds::FILE_WAITS};
 use levada_connector_support::preview::{Collector, MAX_FINDINGS};
 use std::time::{Duration, Instant};
 
-/// An invalid file is a finding if the task would continue with the others, and they have records. Otherwise it is the error.
+/// A file that is invalid or waits is a finding if the task would continue with the others, and they have records.
+/// Otherwise it is the error.
 pub(super) fn first_records(
     mut settings: TaskSettings,
     connector: &str,
@@ -32,7 +33,7 @@ pub(super) fn first_records(
 
     // A preview is meant to show records, so validating the rest of a large file gets only part of the timeout.
     let check_until = Instant::now() + limits.timeout / 4;
-    let mut findings = Vec::new();
+    let mut findings: Vec<Diagnostic> = Vec::new();
     let mut rejections = Vec::new();
     for file in files {
         if collector.is_done() {
@@ -54,6 +55,10 @@ pub(super) fn first_records(
     let records = collector.finish();
     if let Some(first) = rejections.first().filter(|_| settings.halt_on_error || records.is_empty()) {
         return Err(ConnectorError::data(first.clone()));
+    }
+
+    if let Some(waiting) = findings.iter().find(|finding| finding.kind == FILE_WAITS && records.is_empty()) {
+        return Err(ConnectorError::data(waiting.to_string()));
     }
 
     let findings = rejections.into_iter().map(Diagnostic::note).chain(findings).take(MAX_FINDINGS).collect();

@@ -323,3 +323,27 @@ fn a_preview_has_the_types_and_findings_of_the_import() {
     assert_eq!(preview.records[0].value.to_text(None), "Struct{n=1.0,net=$5.00,__file=a.csv}");
     assert_eq!(preview.findings.iter().map(|found| found.key.as_deref()).collect::<Vec<_>>(), [Some("parser.amounts")]);
 }
+
+#[test]
+fn a_preview_says_why_a_file_would_wait() {
+    for (content, key) in [
+        ("name,weight,length\n,kg,m\na,1,2\nb,3,4\nc,5,6\n", "skip.first.rows"),
+        ("1,2026-01-01\n2,2026-01-02\n3,2026-01-03\n", "csv.first.row.as.header"),
+    ] {
+        let world = World::new();
+        let input = world.path("in").display().to_string();
+        let keys = [("preset", "import"), ("topic", "t"), ("input.path", &input)];
+        let config: Config = keys.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let limits = PreviewLimits::new(10, 1 << 20, Duration::from_secs(600));
+
+        world.write("in/a.csv", content);
+        let error = SpoolDir::any().preview(&config, &limits).unwrap_err().message;
+        assert!(error.starts_with("a.csv: "), "{error}");
+        assert!(error.contains(&format!("--set {key}=")), "{error}");
+
+        world.write("in/b.csv", "id,name\n1,a\n");
+        let preview = SpoolDir::any().preview_with_findings(&config, &limits).unwrap().unwrap();
+        assert_eq!(preview.records.len(), 1);
+        assert_eq!(preview.findings[0].key.as_deref(), Some(key));
+    }
+}
