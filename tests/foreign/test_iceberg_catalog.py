@@ -553,15 +553,18 @@ def test_a_hadoop_catalog_sends_no_dot_segment(sinks, tmp_path):
     assert not rejected
 
 
-def test_a_store_without_conditional_writes_is_rejected_for_a_hadoop_catalog(sinks, on_s3):
+@pytest.mark.parametrize("fault", ["ignores conditional writes", "does not implement conditional writes"])
+def test_a_store_without_conditional_writes_is_rejected_for_a_hadoop_catalog(sinks, on_s3, fault):
     def handle(request):
-        request.headers.pop("if-none-match", None)
+        if request.headers.pop("if-none-match", None) and not fault.startswith("ignores"):
+            return Response(501, b"<Error><Code>NotImplemented</Code></Error>")
         return request.forward()
 
     with proxy(on_s3.s3, handle) as endpoint:
         sink = sinks(Warehouse(f"s3://{BUCKET}/unsafe", s3=endpoint), partitions=1)
-        sink.produce(rows([1]))
-        assert "ignores conditional writes" in sink.failure()
+        response = sink.worker.create(sink.name, sink.config(None))
+    assert response.status == 400
+    assert fault in response.body["message"]
     assert iceberg_servers.s3_client(on_s3.s3).list_objects_v2(Bucket=BUCKET, Prefix="unsafe")["KeyCount"] == 0
 
 

@@ -1,4 +1,4 @@
-//! Checks a configuration against the catalog, for validation and `levada doctor`. No file or table is created.
+//! Checks a configuration against the catalog, for validation and `levada doctor`. No table is created, and no file stays.
 
 use crate::{
     config::Settings,
@@ -19,7 +19,11 @@ const MAX_TABLES: usize = 20;
 
 /// Errors that a retry does not fix.
 pub(crate) fn errors(config: &Config) -> Vec<KeyError> {
-    examine(config).errors
+    let Findings { mut errors, catalog, .. } = examine(config);
+    if let Some(error) = catalog.and_then(|catalog| catalog.check_commits(Arc::new(Impatient)).err()) {
+        errors.push(KeyError { key: WAREHOUSE.to_owned(), message: error.to_string() });
+    }
+    errors
 }
 
 /// Findings that may be transient, or that affect only some records.
@@ -49,6 +53,8 @@ impl Observer for Impatient {
 struct Findings {
     errors: Vec<KeyError>,
     advice: Vec<Diagnostic>,
+    /// The catalog, if it has responded.
+    catalog: Option<CatalogConfig>,
     place: Place,
 }
 
@@ -99,6 +105,7 @@ fn examine(config: &Config) -> Findings {
             return found;
         }
     };
+    found.catalog = Some(settings.catalog.clone());
     if settings.keys.auto_create {
         found.place = Place::Warehouse(Box::new(settings.catalog.clone()));
     }

@@ -27,6 +27,7 @@ impl Hints {
             ErrorKind::Exists => return StoreError::Exists(key),
             ErrorKind::NotFound => return StoreError::NotFound(key),
             ErrorKind::MissingCredentials => return StoreError::failed(self.no_credentials),
+            ErrorKind::Unsupported => "that the store supports conditional writes (If-None-Match)",
             ErrorKind::NoBucket => "node.tiered.storage",
             ErrorKind::Unauthenticated(_) | ErrorKind::Forbidden | ErrorKind::CredentialProvider => self.credentials,
             ErrorKind::Transient(Outage::Unreachable | Outage::InvalidResponse) | ErrorKind::NoResource => {

@@ -2,7 +2,7 @@
 
 use super::{
     glue::{GlueCatalog, GlueSettings},
-    hadoop::HadoopCatalog,
+    hadoop::{HadoopCatalog, require_conditions},
     identifier::NameRules,
     interface::Catalog,
     rest::{RestCatalog, RestSettings},
@@ -10,8 +10,8 @@ use super::{
 use crate::{
     catalog_error::CatalogError,
     storage::{
-        Buckets, Grant, Grants, LocalAccess, Location, Observer, OwnAccess, Properties, PropertyReader, Router,
-        S3Settings, Storage, StorageError,
+        Buckets, Directories, Grant, Grants, LocalAccess, Location, Observer, OwnAccess, Properties, PropertyReader,
+        Router, S3Settings, Storage, StorageError,
     },
 };
 use levada_clouds::Cloud;
@@ -150,6 +150,20 @@ impl CatalogConfig {
         let Some(warehouse) = warehouse else { return Vec::new() };
 
         self.storage(Arc::new(Buckets::new(observer, self.access.clone()))).missing_permissions(warehouse)
+    }
+
+    /// Rejects a store that a catalog without a server cannot commit to. If a missing permission or an outage hides
+    /// that, the first commit finds it out.
+    pub fn check_commits(&self, observer: Arc<dyn Observer + Send + Sync>) -> Result<(), CatalogError> {
+        let Kind::Hadoop { warehouse } = &self.kind else { return Ok(()) };
+        if Self::local_directory(warehouse).is_some() {
+            return Ok(());
+        }
+
+        // The probe's file must not stay behind.
+        let storage = self.storage(Arc::new(Buckets::new(observer, self.access.clone())));
+        let probed = storage.check_deletion(warehouse).and_then(|()| storage.probe_conditions(warehouse));
+        probed.map_or(Ok(()), |conditions| require_conditions(warehouse, conditions))
     }
 
     /// Whether it is Amazon S3 Tables, whose storage allows neither deletions nor listings.

@@ -12,11 +12,10 @@ use crate::{
     catalog_error::CatalogError,
     now_ms,
     storage::{
-        Buckets, Directories, Grant, Grants, LocalAccess, LocalStorage, Location, Router, S3Settings, Storage,
-        StorageError,
+        Buckets, Conditions, Directories, Grant, Grants, LocalAccess, LocalStorage, Location, Router, S3Settings,
+        Storage, StorageError,
     },
 };
-use bytes::Bytes;
 use std::{
     fs,
     path::Path,
@@ -25,7 +24,6 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
-use uuid::Uuid;
 
 /// How often a commit whose requirements still hold is applied to a newer version.
 const MAX_ATTEMPTS: usize = 20;
@@ -125,25 +123,14 @@ impl HadoopCatalog {
         LoadedTable { metadata: Arc::new(metadata), metadata_location: Some(version.location), storage }
     }
 
-    /// Fails if the store ignores `If-None-Match`, as some S3 stores do. Concurrent commits would overwrite each other
-    /// there.
+    /// Fails if the store lacks `If-None-Match`, as some S3 stores do.
     fn require_exclusive_writes(&self, location: &str) -> Result<(), CatalogError> {
         if self.is_exclusive.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let probe = format!("{location}/metadata/.{}.tmp", Uuid::new_v4());
-        let write = || self.storage.write_if_absent(&probe, Bytes::from_static(b"probe"));
-        let is_exclusive = levada_store_probe::honours_conditions_blocking(write);
-        if let Err(error) = self.storage.delete(&probe) {
-            tracing::debug!(%error, "a temporary file remains");
-        }
-        if !is_exclusive? {
-            return Err(CatalogError::Config(format!(
-                "the store of {} ignores conditional writes (If-None-Match), so commits could be lost; \
-                 set iceberg.catalog.type=rest, or a local directory in iceberg.catalog.warehouse",
-                self.warehouse
-            )));
-        }
+
+        let conditions = self.storage.probe_conditions(&format!("{location}/metadata"))?;
+        require_conditions(&self.warehouse, conditions)?;
         self.is_exclusive.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -177,6 +164,18 @@ impl HadoopCatalog {
         }
         Ok(Some(version))
     }
+}
+
+/// Rejects a store without conditional writes, where concurrent commits would overwrite each other.
+pub(super) fn require_conditions(warehouse: &str, conditions: Conditions) -> Result<(), CatalogError> {
+    let fault = match conditions {
+        Conditions::Honoured => return Ok(()),
+        Conditions::Ignored => "ignores conditional writes (If-None-Match), so commits could be lost",
+        Conditions::Unsupported => "does not implement conditional writes (If-None-Match), which each commit needs",
+    };
+    Err(CatalogError::Config(format!(
+        "the store of {warehouse} {fault}; set iceberg.catalog.type=rest, or a local directory in iceberg.catalog.warehouse"
+    )))
 }
 
 fn is_in_bucket(location: &str) -> bool {

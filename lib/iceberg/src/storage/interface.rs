@@ -89,11 +89,25 @@ pub(crate) trait Directories: Storage {
     /// Writes a file atomically and durably, unless it exists. Returns whether it was written.
     fn write_if_absent(&self, location: &str, content: Bytes) -> Result<bool, StorageError>;
 
+    /// Finds out whether [`Self::write_if_absent`] works in a directory. It may write a temporary file there.
+    fn probe_conditions(&self, directory: &str) -> Result<Conditions, StorageError>;
+
     /// Writes a file atomically and durably, in place of an existing one.
     fn replace(&self, location: &str, content: Bytes) -> Result<(), StorageError>;
 
     /// The names that begin with `prefix`. A missing directory has none.
     fn list(&self, directory: &str, prefix: &str) -> Result<Listing, StorageError>;
+}
+
+/// What a store does with the condition that a file is new.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Conditions {
+    /// It leaves an existing file as it is.
+    Honoured,
+    /// It accepts the condition, and overwrites the file.
+    Ignored,
+    /// It rejects every write with the condition, as Backblaze B2 does.
+    Unsupported,
 }
 
 pub(super) fn too_large(location: &str) -> StorageError {

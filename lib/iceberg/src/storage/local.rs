@@ -2,7 +2,9 @@
 
 use super::{
     error::StorageError,
-    interface::{Directories, Listing, MAX_READ_BYTES, Storage, Upload, failed_earlier, too_large, too_short},
+    interface::{
+        Conditions, Directories, Listing, MAX_READ_BYTES, Storage, Upload, failed_earlier, too_large, too_short,
+    },
     location::Location,
 };
 use bytes::Bytes;
@@ -189,6 +191,10 @@ impl Directories for LocalStorage {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
             other => other.map(|()| true),
         })
+    }
+
+    fn probe_conditions(&self, _directory: &str) -> Result<Conditions, StorageError> {
+        Ok(Conditions::Honoured)
     }
 
     fn replace(&self, location: &str, content: Bytes) -> Result<(), StorageError> {

@@ -23,7 +23,7 @@ mod vended;
 pub(crate) use access::OwnAccess;
 pub(crate) use buckets::{Buckets, MISSING_CREDENTIALS};
 pub use error::StorageError;
-pub(crate) use interface::Directories;
+pub(crate) use interface::{Conditions, Directories};
 pub use interface::{Storage, Upload};
 pub use levada_store::Observer;
 pub use local::{LocalAccess, LocalStorage};

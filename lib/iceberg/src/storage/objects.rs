@@ -3,7 +3,9 @@
 use super::{
     buckets::{Buckets, OpenStores, translate},
     error::StorageError,
-    interface::{Directories, Listing, MAX_READ_BYTES, Storage, Upload, failed_earlier, too_large, too_short},
+    interface::{
+        Conditions, Directories, Listing, MAX_READ_BYTES, Storage, Upload, failed_earlier, too_large, too_short,
+    },
     location::Location,
     recent::RecentFiles,
     vended::Grants,
@@ -19,6 +21,7 @@ use std::{
     ops::Range,
     sync::Arc,
 };
+use uuid::Uuid;
 
 /// The objects of one table.
 #[derive(Debug)]
@@ -76,6 +79,26 @@ impl Object {
         self.store.put(&*self.observer, &self.key, content, &[], &self.options)?;
         self.recent.remember(&self.location, content);
         Ok(())
+    }
+
+    /// Writes this object, which must not exist, to see what the store does with the condition that it is new.
+    fn probe_conditions(&self) -> levada_store::Result<Conditions> {
+        let put = |only_new| {
+            let options = WriteOptions { only_new, ..self.options.clone() };
+            self.store.put(&*self.observer, &self.key, &Bytes::from_static(b"probe"), &[], &options)
+        };
+        let create = || match put(true) {
+            Err(error) if error.kind() == ErrorKind::Exists => Ok(false),
+            other => other.map(|()| true),
+        };
+
+        match levada_store_probe::honours_conditions_blocking(create) {
+            Ok(true) => Ok(Conditions::Honoured),
+            Ok(false) => Ok(Conditions::Ignored),
+            // Only a write without the condition shows that the store does not lack another feature, such as tags.
+            Err(error) if error.kind() == ErrorKind::Unsupported => put(false).map(|()| Conditions::Unsupported),
+            Err(error) => Err(error),
+        }
     }
 
     fn read(&self, range: Range<u64>) -> Result<Bytes, StorageError> {
@@ -179,6 +202,19 @@ impl Directories for ObjectStorage {
             Err(error) if error.kind() == ErrorKind::Exists => Ok(false),
             other => object.checked(other).map(|()| true),
         }
+    }
+
+    fn probe_conditions(&self, directory: &str) -> Result<Conditions, StorageError> {
+        let probe = self.object(&format!("{directory}/.{}.tmp", Uuid::new_v4()))?;
+        if probe.store.capabilities().honours_conditions {
+            return Ok(Conditions::Honoured);
+        }
+
+        let conditions = probe.probe_conditions();
+        if let Err(error) = self.delete(&probe.location) {
+            tracing::debug!(%error, "a temporary file remains");
+        }
+        probe.checked(conditions)
     }
 
     fn replace(&self, location: &str, content: Bytes) -> Result<(), StorageError> {

@@ -3,7 +3,7 @@
 use super::{
     buckets::Buckets,
     error::StorageError,
-    interface::{Directories, Listing, Storage, Upload},
+    interface::{Conditions, Directories, Listing, Storage, Upload},
     local::{LocalAccess, LocalStorage},
     location::Location,
     objects::ObjectStorage,
@@ -86,6 +86,10 @@ impl Storage for Router {
 impl Directories for Router {
     fn write_if_absent(&self, location: &str, content: Bytes) -> Result<bool, StorageError> {
         self.of(location)?.write_if_absent(location, content)
+    }
+
+    fn probe_conditions(&self, directory: &str) -> Result<Conditions, StorageError> {
+        self.of(directory)?.probe_conditions(directory)
     }
 
     fn replace(&self, location: &str, content: Bytes) -> Result<(), StorageError> {
