@@ -26,7 +26,7 @@ pub enum CredentialSource {
     Environment,
     /// The token in `AWS_WEB_IDENTITY_TOKEN_FILE`, for the role `AWS_ROLE_ARN`.
     WebIdentity,
-    /// A profile with keys, a role, single sign-on or a credential process.
+    /// A profile with keys, a role, single sign-on, a session of `aws login` or a credential process.
     Profile,
     /// The endpoint that ECS, Fargate and EKS Pod Identity name in the environment.
     Container,

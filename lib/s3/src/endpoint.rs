@@ -6,6 +6,9 @@ use aws_sdk_s3::config::{self, Builder};
 use levada_store::{Error, Result};
 use reqwest::Url;
 
+/// Amazon reserves these endings for directory buckets (S3 Express One Zone), and for their access points.
+const DIRECTORY_BUCKET_SUFFIXES: [&str; 2] = ["--x-s3", "--xa-s3"];
+
 /// Where a bucket is.
 #[derive(Clone, Debug, Default)]
 pub struct Endpoint {
@@ -52,6 +55,16 @@ impl Endpoint {
 #[cfg(feature = "sdk")]
 pub(crate) fn sdk_region(region: &Region) -> config::Region {
     config::Region::new(region.name().to_owned())
+}
+
+/// Rejects a directory bucket. It lists only whole directories, and in no order.
+pub fn check_general_purpose(bucket: &str) -> Result<()> {
+    if DIRECTORY_BUCKET_SUFFIXES.iter().any(|suffix| bucket.ends_with(suffix)) {
+        return Err(Error::config(format!(
+            "{bucket} is an S3 directory bucket, whose listings are not sorted; use a general purpose bucket"
+        )));
+    }
+    Ok(())
 }
 
 /// Checks the address of a store or a token service.

@@ -42,7 +42,7 @@ mod transport;
 
 pub use credential_source::{AssumeRole, CredentialSource, IssueKeys, SessionKeys};
 pub use encryption::{CustomerKey, Encryption};
-pub use endpoint::{Endpoint, check_url};
+pub use endpoint::{Endpoint, check_general_purpose, check_url};
 pub use levada_store::{Proxy, TrustStoreFile, use_instance_metadata};
 #[cfg(not(feature = "sdk"))]
 pub use no_signer::RequestSigner;

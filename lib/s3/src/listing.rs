@@ -2,6 +2,7 @@
 
 use crate::{
     client::{Client, Request},
+    endpoint::check_general_purpose,
     exchange::Expect,
 };
 use aws_sdk_s3::{operation::list_objects_v2::ListObjectsV2Output, primitives::DateTime};
@@ -21,6 +22,12 @@ pub(crate) enum Scope {
 impl Client {
     /// A page of the objects whose keys begin with `prefix`.
     pub(crate) fn list(&self, observer: &dyn Observer, prefix: &str, scope: Scope, page: &NextPage) -> Result<Listing> {
+        // A directory bucket would reject such a listing without saying what it is. Every check of a bucket begins with one.
+        let is_whole_directory = prefix.is_empty() || prefix.ends_with('/');
+        if !is_whole_directory || matches!(page, NextPage::After(key) if !key.is_empty()) {
+            check_general_purpose(&self.bucket)?;
+        }
+
         let operation = if prefix.is_empty() { "listing the bucket".to_owned() } else { format!("listing {prefix}") };
         let sent_prefix = without_dot_segment(prefix);
         let request = Request::new(&operation, None, Permission::List, Expect::Document("ListBucketResult"));

@@ -9,11 +9,10 @@ use crate::{
     node::NodeError,
 };
 use levada_clouds::Network;
-use levada_s3::{AssumeRole, CredentialSource, CustomerKey, Encryption, Endpoint, Options, Region, check_url};
+use levada_s3::{
+    AssumeRole, CredentialSource, CustomerKey, Encryption, Endpoint, Options, Region, check_general_purpose, check_url,
+};
 use std::time::Duration;
-
-/// Amazon reserves this ending for directory buckets (S3 Express One Zone).
-const DIRECTORY_BUCKET_SUFFIX: &str = "--x-s3";
 
 pub(super) static HINTS: Hints = Hints {
     no_credentials: "no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile in ~/.aws, or \
@@ -32,11 +31,7 @@ const NETWORK: NetworkKeys = NetworkKeys {
 };
 
 pub(super) fn options(settings: &Settings, bucket: String) -> Result<Options, NodeError> {
-    if bucket.ends_with(DIRECTORY_BUCKET_SUFFIX) {
-        return Err(NodeError::Config(format!(
-            "node.tiered.storage: {bucket} is an S3 directory bucket, whose listings are not sorted; use a general purpose bucket"
-        )));
-    }
+    check_general_purpose(&bucket).map_err(|error| NodeError::Config(format!("node.tiered.storage: {error}")))?;
 
     let endpoint = Endpoint {
         bucket,

@@ -15,6 +15,14 @@ use std::{
 const TEST: &str = "credentials::each_source_gives_its_credentials";
 /// The SHA-1 of the profile's `sso_start_url`.
 const SSO_CACHE_FILE: &str = ".aws/sso/cache/24259bbb4f9566835fa614515705228e45bf6f67.json";
+/// The SHA-256 of the profile's `login_session`.
+const LOGIN_CACHE_FILE: &str = ".aws/login/cache/67fcf3f2fd37910c1381354667b2fb8dd4682d8b3c07f8b0cc637999d065e74d.json";
+const LOGIN_TOKEN: &str = r#"{
+  "accessToken": {
+    "accessKeyId": "login", "secretAccessKey": "s", "sessionToken": "t", "accountId": "1", "expiresAt": "2999-01-01T00:00:00Z"
+  },
+  "tokenType": "aws_sigv4", "refreshToken": "r", "idToken": "i", "clientId": "c", "dpopKey": "unused"
+}"#;
 const PROFILES: &str = r#"
 [profile keys]
 aws_access_key_id = profile
@@ -29,6 +37,10 @@ sso_start_url = https://sso.invalid/start
 sso_region = us-east-1
 sso_account_id = 1
 sso_role_name = r
+[profile login]
+login_session = arn:aws:iam::1:user/u
+[profile logged-out]
+login_session = arn:aws:iam::1:user/other
 [profile instance]
 role_arn = arn:aws:iam::1:role/r
 credential_source = Ec2InstanceMetadata
@@ -107,8 +119,14 @@ fn each_source_gives_its_credentials() {
     thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(serve(&stream))));
     let home = tempfile::tempdir().unwrap();
     fs::create_dir_all(home.path().join(".aws/sso/cache")).unwrap();
+    fs::create_dir_all(home.path().join(".aws/login/cache")).unwrap();
     let sso_token = r#"{"accessToken": "a", "expiresAt": "2999-01-01T00:00:00Z"}"#;
-    for (name, content) in [(".aws/config", PROFILES), ("token", "the-token"), (SSO_CACHE_FILE, sso_token)] {
+    for (name, content) in [
+        (".aws/config", PROFILES),
+        ("token", "the-token"),
+        (SSO_CACHE_FILE, sso_token),
+        (LOGIN_CACHE_FILE, LOGIN_TOKEN),
+    ] {
         fs::write(home.path().join(name), content).unwrap();
     }
     let check = |source: &str, variables: &[(&str, &str)], expected: &str| {
@@ -140,9 +158,11 @@ fn each_source_gives_its_credentials() {
     check("chain", &profile("role"), "failed: role-of-profile ");
     check("chain", &profile("process"), "failed: process ");
     check("chain", &profile("sso"), "failed: sso ");
+    check("chain", &profile("login"), "failed: login ");
 
     check("chain", &[], "no credentials were found");
     check("chain", &[profile("mistyped"), container].concat(), "the profile \"mistyped\" gives no credentials");
+    check("chain", &profile("logged-out"), "the profile \"logged-out\" gives no credentials");
     check("chain", &profile("instance"), "needs aws.instance.metadata=true");
     check("instance", &[], "disabled by AWS_EC2_METADATA_DISABLED");
     check("chain", &[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &broken_agent)], "transient: true");
