@@ -4,7 +4,7 @@
 //! other files. A new connector adds nothing here: it implements `declare`.
 
 use crate::preset_kind::PresetKind;
-use levada_connector_api::{CapturedDatabase, Config, ConnectorKind, Declaration, Preset, SourceInput};
+use levada_connector_api::{CapturedDatabase, Config, ConfigDef, ConnectorKind, Declaration, Preset, SourceInput};
 use levada_reconciler::FileFormat;
 use levada_table_sync::setup::url::for_display;
 use levada_telemetry::credentials;
@@ -86,6 +86,50 @@ const S3_BUCKET: &[&str] = &["s3.bucket.name", "aws.s3.bucket.name", "aws_s3_buc
 const GCS_BUCKET: &[&str] = &["gcs.bucket.name"];
 const AZURE_CONTAINER: &[&str] = &["azblob.container.name", "azure.storage.container.name"];
 const BUCKET_KEYS: [(&str, &[&str]); 3] = [("s3", S3_BUCKET), ("gs", GCS_BUCKET), ("az", AZURE_CONTAINER)];
+
+/// A service of AWS that other servers offer too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AwsService {
+    S3,
+    Glue,
+}
+
+/// The services that a connector with this `definition` would reach at AWS, each with the key of the endpoint that
+/// `config` lacks. They must be known before the plugin's checks send a request.
+pub(crate) fn unnamed_aws_endpoints(definition: &ConfigDef, config: &Config) -> Vec<(AwsService, &'static str)> {
+    // Another class ignores these keys.
+    let mut own = config.clone();
+    own.retain(|key, value| definition.key_or_family(key).is_some() && !value.trim().is_empty());
+    let has = |key: &str| own.contains_key(key);
+
+    let is_aiven = has("aws.s3.bucket.name") || has("aws_s3_bucket");
+    let endpoints = [
+        (has("s3.bucket.name"), AwsService::S3, "store.url"),
+        (is_aiven && !has("aws_s3_endpoint"), AwsService::S3, "aws.s3.endpoint"),
+        (may_have_tables_on_s3(&own), AwsService::S3, "iceberg.catalog.s3.endpoint"),
+        (has_glue_catalog(&own), AwsService::Glue, "iceberg.catalog.glue.endpoint"),
+    ];
+    let unnamed = endpoints.into_iter().filter(|(is_used, _, key)| *is_used && !has(key));
+    unnamed.map(|(_, service, key)| (service, key)).collect()
+}
+
+fn has_glue_catalog(config: &Config) -> bool {
+    let is_glue = |key: &str| config.get(key).is_some_and(|name| name.to_ascii_lowercase().contains("glue"));
+    is_glue("iceberg.catalog.type") || is_glue("iceberg.catalog.catalog-impl")
+}
+
+/// A catalog's server chooses where new tables are, so that may be S3 unless the keys show another store.
+fn may_have_tables_on_s3(config: &Config) -> bool {
+    let warehouse = config.get("iceberg.catalog.warehouse").map_or("", |warehouse| warehouse.trim());
+    if let Some((scheme, _)) = warehouse.split_once(":/") {
+        return scheme.starts_with("s3");
+    }
+
+    let has_server = config.contains_key("iceberg.catalog.uri") || has_glue_catalog(config);
+    let mut properties = config.keys().filter_map(|key| key.strip_prefix("iceberg.catalog."));
+    let has_other_cloud = properties.any(|name| ["gcs.", "gcp.", "adls."].iter().any(|group| name.starts_with(group)));
+    has_server && !has_other_cloud && !warehouse.starts_with('/')
+}
 
 /// The keys that identify the position of a family of sources.
 struct Family {

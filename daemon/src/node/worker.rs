@@ -12,7 +12,7 @@ use levada_connect::{
     plugin::Loader,
     store::TopicSpec,
     task::TaskTimes,
-    validate::{Converters, Policy, Restrictions, USUAL_CONFIG_TOPIC},
+    validate::{Converters, EndpointVariables, Policy, Restrictions, USUAL_CONFIG_TOPIC},
     worker::{ClientDefaults, ConverterDefaults, RestartPolicy, WorkerOptions},
 };
 use levada_connector_api::{
@@ -101,6 +101,7 @@ pub(super) fn options(
             exactly_once_sources,
             worker_group: settings.get(keys::worker::GROUP_ID).to_owned(),
             restrictions: restrictions(env, settings),
+            endpoint_variables: EndpointVariables::read(levada_env::process::variable),
             is_offline: false,
             has_registry,
             formats: levada_connect::preset::KeptFormats::default(),

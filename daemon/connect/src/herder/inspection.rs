@@ -130,7 +130,8 @@ impl HerderHandle {
         schemas: BuiltinRegistry,
     ) -> BoxFuture<'_, Result<Preview, PreviewError>> {
         Box::pin(async move {
-            let state = self.redaction_state(&validate::without_nulls(&request.config)).await;
+            let config = validate::without_nulls(&request.config);
+            let state = self.redaction_state(&config).await;
             let node = preview::Node {
                 plugins: self.view.registry(),
                 converters: Arc::clone(&self.converters),
@@ -138,6 +139,7 @@ impl HerderHandle {
                 bus: Arc::clone(&self.bus),
                 schemas,
                 source_state: state.map_err(|error| PreviewError::Failed(error.to_string()))?,
+                is_stored: config.get("name").is_some_and(|name| self.view.contains(name)),
             };
             self.previews.run(self.worker.calls(), node, request).await
         })

@@ -14,7 +14,7 @@ use crate::{
     plugin::{Factory, Registry},
     sink_task::SinkTaskOptions,
     stages::{PluginStages, with_password_keys},
-    validate::{self, Converters, Validation, reserved_topic_text},
+    validate::{self, Converters, EndpointVariables, Validation, reserved_topic_text},
     worker::WorkerOptions,
 };
 use levada_bus::Bus;
@@ -42,6 +42,8 @@ pub(crate) struct Node {
     pub(crate) schemas: BuiltinRegistry,
     /// Further keys for a source, with what its tasks have stored.
     pub(crate) source_state: Config,
+    /// Whether a connector with the request's name is stored.
+    pub(crate) is_stored: bool,
 }
 
 impl Node {
@@ -82,7 +84,12 @@ impl Node {
     /// Validates as for creating the connector, but skips the plugin's own rules, because they may send requests or run
     /// configured statements. The connector checks its keys in its `preview` method instead.
     fn validate(&self, request: &Request) -> Result<Validation, PreviewError> {
-        let (policy, providers) = (self.options.policy.offline(), &self.options.providers);
+        let providers = &self.options.providers;
+        let mut policy = self.options.policy.offline();
+        if self.is_stored {
+            policy.endpoint_variables = EndpointVariables::default();
+        }
+
         let validation =
             validate::validate(&self.plugins, &*self.converters, &policy, providers, &request.config, None)
                 .map_err(|error| PreviewError::Invalid(error.to_string()))?;

@@ -122,6 +122,7 @@ impl Fixture {
         let schemas = Arc::new(SchemaRegistry::new(self.bus.clone(), 1));
         let node = Node {
             source_state: Config::new(),
+            is_stored: false,
             plugins: Arc::new(plugins),
             converters: Arc::new(AnyConverter),
             options: Arc::new(WorkerOptions::default()),

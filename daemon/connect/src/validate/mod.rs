@@ -5,6 +5,7 @@
 //! error. So is a key that Kafka Connect supports and this worker does not, so that nothing is silently ignored.
 
 mod base_keys;
+mod endpoints;
 mod exactly_once;
 mod excess_factor;
 mod findings;
@@ -19,6 +20,7 @@ mod rules;
 mod transforms;
 mod unknown;
 
+pub use endpoints::EndpointVariables;
 pub use exactly_once::ExactlyOnceSources;
 pub(crate) use exactly_once::Transactions;
 pub(crate) use excess_factor::ExcessFactor;
@@ -78,6 +80,8 @@ pub struct Policy {
     pub worker_group: String,
     /// The restrictions that protect the node from connectors.
     pub restrictions: Restrictions,
+    /// The variables of the worker's environment that make a new connector name its endpoint.
+    pub endpoint_variables: EndpointVariables,
     /// Whether validation skips the plugin's rules, which may connect to servers.
     pub is_offline: bool,
     /// Whether the built-in schema registry runs.
@@ -128,6 +132,8 @@ pub struct Validation {
     pub warnings: Vec<String>,
     /// The keys with a path that would name another place than its user means.
     mistaken_paths: Vec<(String, PathMistake)>,
+    /// Whether its requests would go to another server than its user may mean, so that no check may send any.
+    pub lacks_endpoint: bool,
     /// The replication factors that the cluster has rejected. Each also has a warning.
     pub excess_factors: Vec<ExcessFactor>,
 }
@@ -232,11 +238,13 @@ pub fn validate(
     let selected = &crate::stages::selected(registry, config);
     let mut slips = transforms::check(&mut items, &stages, selected);
     rules::topic_creation(&mut items, plugin.info.kind, config, policy);
-    let violations = policy.restrictions.violations(plugin, config);
+    let resolve_replaced = |replaced| providers.resolve_each(replaced, Recency::Known).0.config;
+    let unnamed =
+        policy.endpoint_variables.errors(plugin, config, || replaced.map(resolve_replaced).unwrap_or_default());
+    let lacks_endpoint = !unnamed.is_empty();
+    let violations = [policy.restrictions.violations(plugin, config), unnamed].concat();
     let with_preset = replaced.filter(|_| effective.preset.is_some() && plugin.info.kind == ConnectorKind::Source);
-    let marked = with_preset.and_then(|replaced| {
-        hiding::with_added_patterns(config, &providers.resolve_each(replaced, Recency::Known).0.config)
-    });
+    let marked = with_preset.and_then(|replaced| hiding::with_added_patterns(config, &resolve_replaced(replaced)));
     // Skip the plugin's rules after a violation or in an offline validation, because they could open the forbidden file
     // or connect to a server.
     plugin_checks::own_keys(
@@ -296,7 +304,15 @@ pub fn validate(
 
     let files = policy.restrictions.files.iter();
     let mistaken_paths = files.flat_map(|files| files.mistaken_paths(plugin, config)).collect();
-    Ok(Validation { class, plugin: Arc::clone(plugin), items, warnings, mistaken_paths, excess_factors: Vec::new() })
+    Ok(Validation {
+        class,
+        plugin: Arc::clone(plugin),
+        items,
+        warnings,
+        mistaken_paths,
+        lacks_endpoint,
+        excess_factors: Vec::new(),
+    })
 }
 
 /// The errors and the warnings of `transforms` and `predicates` alone.

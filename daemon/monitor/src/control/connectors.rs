@@ -187,7 +187,7 @@ impl Connectors {
         let config = &self.view().with_former_defaults(config);
         let validation = self.herder().validate(config).await?;
         let is_valid = validation.error_count() == 0;
-        if !is_valid && !scrutiny.always_advises {
+        if validation.lacks_endpoint || (!is_valid && !scrutiny.always_advises) {
             return Ok(validation.findings(&[]));
         }
 
