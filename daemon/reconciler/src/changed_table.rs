@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 
 /// The tables that the health names.
 const NAMED_TABLES: usize = 20;
+/// The step before the correction of a table with a row that could not be sent.
+const RAISE_LIMIT: &str =
+    "If a row exceeds a limit, such as max.value.bytes, first raise that limit or change the row.";
 
 /// The open changes of one table. An element of `GET /v1/connectors/{connector}/table-changes`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +45,9 @@ pub struct ChangedTable {
     /// Whether a repair by key is known to correct all its copies.
     #[serde(skip)]
     pub is_repairable_by_key: bool,
+    /// Whether the source could not send one of its rows, so that a correction may fail on the same row.
+    #[serde(skip)]
+    pub has_unsendable_row: bool,
     /// The revision of the last cause, unless an earlier release has recorded all of them.
     #[serde(skip)]
     pub causes_revision: Option<Revision>,
@@ -145,6 +151,11 @@ impl ChangedTable {
             }
 
             report.remedies.push(resync(&resync_instruction(self.max_deletes)));
+            if self.has_unsendable_row {
+                let recommended = &mut report.remedies[0];
+                recommended.instruction = format!("{RAISE_LIMIT} {}", recommended.instruction);
+            }
+
             report.remedies.extend((!self.needs_resync).then(|| self.dismissal("To accept this instead, run", source)));
             report
         })

@@ -43,7 +43,8 @@ pub(crate) enum RowError {
     /// A value above the limit.
     #[error(
         "column {column} of table {table}: a value of {size} bytes in the row with the key {key} is above \
-         max.value.bytes={max}; raise it, with max.message.bytes of the topic"
+         max.value.bytes={max}; to send it, raise max.value.bytes to at least {size}, and keep the topic's \
+         max.message.bytes above the size of the row"
     )]
     TooLarge {
         /// Table.

@@ -149,6 +149,7 @@ fn rejected_by_policy(bytes: usize, limit: usize) {
             format!("id={id}"),
             format!("{bytes} bytes"),
             format!("max.value.bytes={limit}"),
+            format!("raise max.value.bytes to at least {bytes}"),
         ] {
             assert!(error.message.contains(&words), "{error}");
         }

@@ -68,6 +68,17 @@ fn combined(problem: &Explanation) -> Vec<&str> {
 }
 
 #[test]
+fn the_remedy_for_an_unsendable_row_begins_with_its_limit() {
+    for is_repairable_by_key in [false, true] {
+        let table = ChangedTable { has_unsendable_row: true, is_repairable_by_key, ..ChangedTable::default() };
+        let problems = changed(1, &table, "shop");
+
+        let instruction = &problems[0].action[0].instruction;
+        assert!(instruction.contains("max.value.bytes, first raise that limit"), "{instruction}");
+    }
+}
+
+#[test]
 fn a_changed_table_is_one_problem_with_the_gentlest_remedy() {
     let table = ChangedTable { is_repairable_by_key: true, ..ChangedTable::default() };
     let problems = changed(1, &table, "shop");
