@@ -12,6 +12,7 @@ from test_openapi import Recorder
 from test_ui import View, browser  # noqa: F401
 
 MASK = "column.mask.with.8.chars"
+FUTURE = "masking.future.list"
 CONFIG = "/connectors/shop/config"
 TABLES = "CREATE TABLE app.orders (id int PRIMARY KEY, email text, note text); CREATE TABLE app.staff (id int PRIMARY KEY)"
 both_databases = pytest.mark.parametrize("shop", ["postgres", "mysql"], indirect=True)
@@ -80,7 +81,7 @@ def test_a_script_needs_yes_only_to_reveal_a_column(shop):
     shop.apply({}, "--yes")
 
     # From now on, the same rule is the file's own.
-    shop.apply({MASK: r"app\.orders\.e.*,app.orders.dropped"})
+    shop.apply({MASK: r"app\.orders\.e.*,app.orders.later", FUTURE: "app.orders.later"})
     assert "reveals" not in shop.apply({MASK: r"app\.orders\.email"})
     assert "data that a rule has hidden" in shop.apply({}, code=2)
 
@@ -100,17 +101,26 @@ def test_a_restart_with_older_files_keeps_the_rule_and_a_put_ends_it(shop):
 
 
 @both_databases
-def test_a_preset_rejects_only_a_new_rule_that_lacks_its_schema(shop):
-    rules = {"column.mask.hash.SHA-256.with.salt.hush": "orders.email", "column.blacklist": "orders.note", "table.exclude.list": "staff"}
-    rejected = shop.rest.create("shop", shop.keys | rules)
-    assert rejected.status == 400
-    assert all(f"app.{pattern}" in rejected.text for pattern in rules.values()), rejected.text
-    assert "hush" not in rejected.text
+def test_a_save_is_rejected_only_for_a_new_rule_that_hides_nothing(shop):
+    def rejection(keys):
+        config = {key: value for key, value in (shop.keys | keys).items() if value is not None}
+        response = shop.rest.put(CONFIG, config)
+        assert response.status == 400, response.text
+        return response.text
 
-    shop.apply({"preset": None, "database.server.id": "2", MASK: "orders.email"})
-    shop.apply({MASK: "orders.email,app.orders.future"})
-    assert "so write app.orders.note" in shop.apply({MASK: "orders.email,orders.note"}, code=2)
-    shop.apply({MASK: "orders.email,app.orders.note"})
+    rules = {"column.mask.hash.SHA-256.with.salt.hush": "orders.email", "column.blacklist": "app.orders.ntoe", "table.exclude.list": "app.staf"}
+    for keys in ({}, {"preset": None, "database.server.id": "2"}):
+        text = rejection(keys | rules)
+        assert "so write app.orders.email" in text
+        assert "nearest name is app.orders.note" in text
+        assert "nearest name is app.staff" in text
+        assert "hush" not in text
+    assert "omits column app.orders.id" in rejection({"column.include.list": "app.orders.note,app.staff.id"})
+
+    shop.apply({MASK: "app.orders.later", FUTURE: "app.orders.later"})
+    # The stored pattern matches nothing, and blocks no other change.
+    shop.apply({MASK: "app.orders.later,app.orders.note"})
+    assert "app.orders.later" not in rejection({MASK: "app.orders.later,app.orders.note,app.orders.emial"})
 
 
 def test_edits_know_the_keys_of_debezium_1(shop):

@@ -24,7 +24,7 @@ def published(shop):
 
 def test_an_edit_reveals_nothing_unannounced(shop):
     shop.sql("ALTER TABLE orders ADD upper text GENERATED ALWAYS AS (upper(item)) STORED")
-    ahead = ["--source-set", "column.exclude.list=public.orders.later"]
+    ahead = ["--source-set", "column.exclude.list=public.orders.later", "--source-set", "masking.future.list=public.orders.later,public.orders.future"]
     shop.mirror("sqlite:copy.db", "--mask-column-regex", "public.orders.item", "--exclude-tables", "audit.log", *ahead, "--wait")
     shop.sql("ALTER TABLE orders RENAME item TO drink; ALTER TABLE audit.log RENAME TO journal")
     said = edit(shop, "--remove-rule", "public.orders.item", code=2)

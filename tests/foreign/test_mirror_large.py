@@ -64,7 +64,8 @@ def test_a_large_reload_ends_as_the_only_table_and_in_other_targets(pipe, others
 
 
 def test_a_constant_default_is_there_with_its_column_and_rewrites_no_row(pipe):
-    started(pipe, KEYED.format(t="idle"), KEYED.format(t="busy"), source={"column.mask.with.3.chars": r"public\.idle\.secret"})
+    rule = dict.fromkeys(["column.mask.with.3.chars", "masking.future.list"], r"public\.idle\.secret")
+    started(pipe, KEYED.format(t="idle"), KEYED.format(t="busy"), source=rule)
     versions = "SELECT id, xmin::text FROM idle UNION ALL SELECT id, xmin::text FROM busy WHERE id > 1 ORDER BY 1, 2"
     before = query(pipe.target, versions)
 

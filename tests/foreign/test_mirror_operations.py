@@ -41,14 +41,14 @@ def postgres_target(shop):
 
 
 def test_a_mirror_is_listed_paused_edited_and_removed(shop):
-    shop.sql("ALTER TABLE orders ADD buyer text DEFAULT 'ada', ADD card text DEFAULT '4111'")
+    shop.sql("ALTER TABLE orders ADD buyer text DEFAULT 'ada', ADD card text DEFAULT '4111', ADD note text DEFAULT 'gift'")
     url, copy = postgres_target(shop)
     rules = ["--tables", ".*", "--exclude-tables", "audit.log", "--exclude-column-regex", "public.orders.card", "--mask-column-regex", "public.orders.buyer"]
     output = shop.mirror(url, *rules, "--schema-prefix", "eu_", "--verify-interval", "1d", "--wait")
     assert verified(output) == {"eu_public.orders": 3, "eu_public.empty": 0}
     assert output.count("ALTER TABLE ... REPLICA IDENTITY") == 1, "the advice on migrations names no table"
     assert output.count("REPLICA IDENTITY") == 1, "every selected table has a key"
-    assert copy("SELECT * FROM eu_public.orders WHERE id = 1") == f"1|tea|{MASK}"
+    assert copy("SELECT * FROM eu_public.orders WHERE id = 1") == f"1|tea|{MASK}|gift"
     assert re.search(rf"^{shop.name} .* 2 streaming", shop.levada("pipelines"), re.MULTILINE)
     until(shop, lambda: {table["verdict"] for table in status(shop)["tables"]} == {"equal"})
     assert shop.rest.get(f"/connectors/{shop.name}-sink/config").body["verify.interval.ms"] == "86400000"
@@ -60,6 +60,7 @@ def test_a_mirror_is_listed_paused_edited_and_removed(shop):
     until(shop, lambda: status(shop)["health"] == "PAUSED")
     assert status(shop)["slot_bytes"] is not None
     before, changes = status(shop)["settings"], ["--mask-column-regex", "public.orders.item", "--remove-rule", "audit.log", "--exclude-tables", "public.empty"]
+    changes += ["--exclude-column-regex", "public.orders.note"]
     said = edit(*changes, "--dry-run")
     for effect in ("mask the copy's values of item. The topic's old records keep", "audit.log: it is added", "public.empty: it is no longer mirrored"):
         assert effect in said
@@ -73,6 +74,7 @@ def test_a_mirror_is_listed_paused_edited_and_removed(shop):
     edit(*changes, "--yes")
     shop.levada("pipelines", "resume", shop.name)
     until(shop, lambda: copy("SELECT DISTINCT item, buyer, line FROM eu_public.orders, eu_audit.log") == f"{MASK}|{MASK}|a")
+    assert copy("SELECT * FROM eu_public.orders WHERE id = 1") == f"1|{MASK}|{MASK}"
     assert "public.orders: the mask of column item changed" in shop.levada("mirror", "show", shop.name)
     documented, path = Recorder(shop.node.rest_url), f"/v1/mirrors/{shop.name}"
     assert [documented.get(f"{path}/{part}").status for part in ("settings", "migrations")] == [200, 200]
@@ -87,10 +89,10 @@ def test_each_edit_does_what_it_has_said(shop):
     shop.sql("ALTER TABLE orders ADD card text DEFAULT '4111'; INSERT INTO empty VALUES (1)")
     shop.mirror("sqlite:copy.db", "--wait")
     rules = {"--mask-column-regex": "audit.log.line", "--exclude-column-regex": "public.orders.card", "--exclude-tables": "public.empty"}
-    assert "old ones are not erased now" in shop.levada("mirror", "edit", shop.name, *(f"{flag}={rule}" for flag, rule in rules.items()))
+    assert "the sink drops those columns" in shop.levada("mirror", "edit", shop.name, *(f"{flag}={rule}" for flag, rule in rules.items()))
     until(shop, lambda: shop.sqlite("SELECT line FROM audit_log") == [(MASK,)] * 2)
     shop.sql("INSERT INTO empty VALUES (2); INSERT INTO orders VALUES (4, 'mate', '5500')")
-    until(shop, lambda: shop.sqlite("SELECT card FROM orders WHERE id > 2 ORDER BY id") == [("4111",), (None,)])
+    until(shop, lambda: shop.sqlite("SELECT * FROM orders WHERE id = 4") == [(4, "mate")])
     assert shop.sqlite("SELECT id FROM empty") == [(1,)]
 
     said = shop.levada("mirror", "edit", shop.name, "--yes", *(f"--remove-rule={rule}" for rule in rules.values()))

@@ -128,16 +128,16 @@ def test_a_new_pipeline_needs_a_plain_name_that_nothing_has(daemons, tmp_path):
     assert "has left offsets" in draft_errors(worker, "used", reader)
 
 
-def test_a_strict_validation_rejects_an_exclusion_that_hides_nothing(rest, pg):  # noqa: F811
+def test_every_validation_rejects_an_exclusion_that_hides_nothing(rest, pg):  # noqa: F811
     pg.sql("CREATE TABLE people (id int PRIMARY KEY, email text)")
     config = source(pg, **{"name": "strict", "column.exclude.list": "public.people.emial"})
     path = "/v1/connector-plugins/PostgresSource/config/validate"
     worker = connect.Connect(rest)
 
-    assert worker.put(path, config).body["error_count"] == 0
-    strict = worker.put(f"{path}?strict=true", config).body
-    assert strict["error_count"] == 1
-    assert (strict["findings"][0]["key"], strict["findings"][0]["severity"]) == ("column.exclude.list", "error")
+    assert worker.put(path.removeprefix("/v1"), config).body["error_count"] == 1
+    found = worker.put(path, config).body
+    assert found["error_count"] == 1
+    assert (found["findings"][0]["key"], found["findings"][0]["kind"]["name"]) == ("column.exclude.list", "ineffective_mask")
 
 
 def test_a_strict_validation_finds_the_files_of_another_pipeline(daemons, pg, tmp_path):  # noqa: F811

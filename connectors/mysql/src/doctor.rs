@@ -12,13 +12,10 @@ use crate::{
     machine::ServerFacts,
     net::{DumpRequest, DumpStart, Row, Session, quote_name, quote_text},
     server::{self, Server},
-    table::{Planner, Scope, Selection, Table, is_helper_table, is_system, mentions},
+    table::{Planner, Scope, Selection, Table, is_helper_table, is_system},
 };
 use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy};
-use levada_connector_debezium::{
-    redaction::unmatched_rules,
-    unmatched::{rejects_new_rule, unmatched_patterns},
-};
+use levada_connector_debezium::{ineffective::RulePatterns, unmatched::unmatched_patterns};
 use levada_connector_jdbc::{CHECK_TIMEOUT, run_check};
 use levada_connector_support::disk_space::free_log_bytes;
 use levada_table_sync::source::trimming;
@@ -27,8 +24,9 @@ use std::{sync::Arc, time::Duration};
 const HOST: &str = "database.hostname";
 const USER: &str = "database.user";
 const TABLES: &str = "table.include.list";
-/// The tables whose columns and privileges are checked, and those that one message names.
-const CHECKED_TABLES: usize = 200;
+/// The tables whose types and privileges are probed, at five queries each. Masks and exclusions are checked against all tables.
+const PROBED_TABLES: usize = 200;
+/// The tables that one message names.
 const NAMED_TABLES: usize = 10;
 /// With a shorter retention, an outage of one night loses changes.
 const MIN_RETENTION_SECONDS: u64 = 24 * 3600;
@@ -47,12 +45,6 @@ impl Findings {
 
     fn warn(&mut self, key: &str, finding: Diagnostic) {
         self.warnings.push(finding.with_key(key));
-    }
-
-    /// Adds a finding about a pattern. `captured` has the names of the tables or columns that it could match.
-    fn add_pattern(&mut self, raw: &Config, finding: Diagnostic, captured: impl Iterator<Item = String>) {
-        let list = if rejects_new_rule(raw, &finding, captured) { &mut self.errors } else { &mut self.warnings };
-        list.push(finding);
     }
 }
 
@@ -137,8 +129,9 @@ async fn examine(config: &SourceConfig, raw: &Config, class: Flavor, found: &mut
         check_retention(&mut session, found).await?;
         check_locks(config, &mut session, &account, found).await?;
     }
-    check_patterns(raw, &planner.scope, &mut session, found).await?;
+    check_patterns(raw, &mut session, found).await?;
     Box::pin(check_tables(config, raw, &planner, &mut session, &account, found)).await?;
+    check_rules(raw, &planner.scope, &mut session, found).await?;
     session.close().await;
     Ok(())
 }
@@ -206,19 +199,36 @@ async fn check_locks(config: &SourceConfig, session: &mut Session, account: &str
     Ok(())
 }
 
-async fn check_patterns(raw: &Config, scope: &Scope, session: &mut Session, found: &mut Findings) -> Result<()> {
+async fn check_patterns(raw: &Config, session: &mut Session, found: &mut Findings) -> Result<()> {
     let rows = session
         .query("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES")
         .await
         .during("listing the tables")?;
     let mut tables: Vec<_> = rows.iter().filter_map(|row| row.text(0).zip(row.text(1))).collect();
-    let former = scope.filters.redaction.matched_tables();
-    tables.extend(former.iter().map(|(database, table)| (database.as_str(), table.as_str())));
     // A fix names the first match, which should not be a table of the server, such as `mysql.user`.
     tables.sort_by_key(|(database, table)| is_system(database, table));
-    for finding in unmatched_patterns(raw, "database", &tables) {
-        let captured = tables.iter().filter(|(database, table)| scope.filters.table(database, table));
-        found.add_pattern(raw, finding, captured.map(|(database, table)| format!("{database}.{table}")));
+    found.warnings.extend(unmatched_patterns(raw, "database", &tables));
+    Ok(())
+}
+
+/// Finds the masks and exclusions that match nothing, or that cannot hide a key. The worker rejects a save that adds one of
+/// the warnings.
+async fn check_rules(raw: &Config, scope: &Scope, session: &mut Session, found: &mut Findings) -> Result<()> {
+    let patterns = RulePatterns::new(raw, "database");
+    if patterns.is_empty() {
+        return Ok(());
+    }
+
+    let filters = &scope.filters;
+    let tables = server::list_all_names(session, scope).await?;
+    found.warnings.extend(patterns.findings(filters, &tables));
+
+    for table in tables.iter().filter(|table| filters.table(&table.namespace, &table.name)) {
+        filters.redaction.review_listed(table);
+    }
+    found.warnings.extend(filters.redaction.unlisted_keys());
+    for (key, error) in filters.redaction.rejected_rules() {
+        found.error(key, error);
     }
     Ok(())
 }
@@ -269,13 +279,8 @@ async fn check_tables(
     }
     session.execute("SET SESSION lock_wait_timeout = 1").await.during("setting up a session")?;
     let (mut probed, mut probes, mut plans) = (Vec::new(), Vec::new(), Vec::new());
-    // The tables that column rules name are checked first.
-    let rules = raw.iter().filter(|(key, _)| key.starts_with("column."));
-    let rules = rules.map(|(_, patterns)| patterns.to_lowercase()).collect::<Vec<_>>().join(",");
-    let mut checked = tables.clone();
-    checked.sort_by_cached_key(|name| !mentions(&rules, &name.table));
-    checked.truncate(CHECKED_TABLES);
-    for (described, name) in server::describe_all(session, &checked).await?.into_iter().zip(&checked) {
+    let sample = &tables[..tables.len().min(PROBED_TABLES)];
+    for (described, name) in server::describe_all(session, sample).await?.into_iter().zip(sample) {
         match described.and_then(|table| table.map(|table| planner.of_definition(&table)).transpose()) {
             Ok(Some(table)) => {
                 probes.push(table.select(&Selection { limit: Some(0), ..Selection::default() })?);
@@ -290,19 +295,6 @@ async fn check_tables(
     let mut unreadable: Vec<&TableName> = Vec::new();
     for (rows, name) in session.query_all(&probes).await.during("reading a table")?.into_iter().zip(probed) {
         unreadable.extend(rows.during("reading a table").is_err_and(|error| error.is_denied()).then_some(name));
-    }
-    let mut columns = planner.scope.filters.redaction.matched_columns();
-    for table in &plans {
-        columns.extend(table.visible_columns().map(|(_, column)| format!("{}.{}", table.name, column.name)));
-    }
-    for (key, error) in planner.scope.filters.redaction.rejected_rules() {
-        found.error(key, error);
-    }
-    for (key, mut finding) in unmatched_rules(raw, "database", &columns) {
-        if plans.len() < tables.len() {
-            finding.message = format!("{} ({} of {} tables were checked)", finding.message, plans.len(), tables.len());
-        }
-        found.add_pattern(raw, finding.with_key(key), columns.iter().cloned());
     }
     found.warnings.extend(nullable_default(&plans).filter(|_| !config.preset.is_mirror()));
     if let Some(&first) = unreadable.first() {

@@ -9,10 +9,11 @@ use crate::{
     net::{BinlogStream, NetError, Session},
     position::LogPosition,
     server::{self, Jobs, Server, Viewer},
-    table::Definition,
+    table::{Definition, Scope},
 };
 use levada_connector_api::{Config, Diagnostic, Gauge, Remedy, SourceTaskContext, TaskSignal};
 use levada_connector_debezium::{
+    ineffective::RulePatterns,
     progress::{LogState, ProgressTracker},
     signal::SignalFile,
 };
@@ -125,6 +126,14 @@ async fn report_server(progress: &ProgressTracker, server: &Server, session: &mu
     Ok(())
 }
 
+/// Stops the tables that a new rule may mean if it matches nothing, and returns their reports (invariant 16).
+async fn check_new_rules(raw: &Config, scope: &Scope, session: &mut Session) -> Result<Vec<Diagnostic>> {
+    let patterns = RulePatterns::new(raw, "database");
+    let tables =
+        if patterns.has_new(&scope.filters) { server::list_all_names(session, scope).await? } else { Vec::new() };
+    Ok(patterns.check_new(&scope.filters, &tables))
+}
+
 impl Shell {
     /// Connects, and starts a machine.
     pub(crate) async fn open(settings: Arc<Settings>, restart: Restart) -> Result<Self> {
@@ -133,7 +142,10 @@ impl Shell {
             let (server, mut control) = Server::open(config, origin.class).await?;
             let facts = server::facts(&server, &mut control, config.streams()).await?;
             report_server(&settings.progress, &server, &mut control).await?;
-            Ok((Machine::new(config, raw, origin, &facts, &restart)?, Arc::new(server), control))
+
+            let machine = Machine::new(config, raw, origin, &facts, &restart)?;
+            settings.problems.set("rules", check_new_rules(raw, machine.scope(), &mut control).await?);
+            Ok((machine, Arc::new(server), control))
         };
         let connected: Result<_> = settings.watched("a connection", connect).await;
         let (machine, server, control) = connected?;

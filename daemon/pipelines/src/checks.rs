@@ -7,7 +7,7 @@ use crate::{
     v1::MirrorFinding,
 };
 use levada_connect::guesses::PASSWORD_KEYS;
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
 use levada_table_sync::setup::survey::{SourceSurvey, TargetSurvey};
 use std::collections::BTreeMap;
 
@@ -38,8 +38,6 @@ pub(crate) fn reject_errors(findings: &[MirrorFinding]) -> Result<()> {
 pub(crate) struct Concern<'a> {
     /// Of the findings about this key, only unmatched patterns remain, which have their fix.
     pub explained: Option<&'static str>,
-    /// The patterns that must hide something (invariant 16). So must a key that is meant to, such as a misspelled one.
-    pub required_patterns: &'a [String],
     /// The findings before an edit, whose warnings are not repeated.
     pub known: &'a [MirrorFinding],
     /// Whether objects that become idle on the server are left out, because an edit's effects say what happens to them.
@@ -54,7 +52,7 @@ pub(crate) async fn doctor(
     side: &str,
     name: &str,
     config: &Config,
-    Concern { explained, required_patterns, known, omits_idle_objects, is_strict }: Concern<'_>,
+    Concern { explained, known, omits_idle_objects, is_strict }: Concern<'_>,
 ) -> Result<Vec<MirrorFinding>> {
     let entries = config.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
     let raw = entries.chain([("name".to_owned(), Some(name.to_owned()))]).collect();
@@ -65,10 +63,8 @@ pub(crate) async fn doctor(
     found.retain(|one| !omits_idle_objects || one.kind != DiagnosticKind::IDLE_OBJECT);
     let lacks_password = |key: &str| PASSWORD_KEYS.contains(&key) && !config.contains_key(key);
     let found = found.into_iter().filter_map(|one| {
-        let is_invalid = one.severity == "error" || (is_strict && one.is_obstacle());
+        let is_error = one.severity == "error" || (is_strict && one.is_obstacle());
         let mut diagnostic = one.diagnostic.unwrap_or_else(|| Diagnostic::note(one.message));
-        let is_required = diagnostic.occurrence.as_ref().is_none_or(|pattern| required_patterns.contains(pattern));
-        let is_error = is_invalid || (is_required && one.kind.impact() == Impact::ExposedData);
         match one.key {
             Some(key) if lacks_password(&key) => {
                 let (summary, variable) = ("the server asks for a password", side.to_ascii_uppercase());
@@ -81,7 +77,7 @@ pub(crate) async fn doctor(
             None => {}
         }
         let is_new = known.iter().all(|old| old.summary != diagnostic.message);
-        (is_invalid || is_new).then(|| MirrorFinding { is_error, ..finding(side, diagnostic) })
+        (is_error || is_new).then(|| MirrorFinding { is_error, ..finding(side, diagnostic) })
     });
     Ok(found.collect())
 }

@@ -72,7 +72,6 @@ pub(crate) struct Edit {
     members: Members,
     source: Change,
     sinks: Vec<Change>,
-    required_patterns: Vec<String>,
     /// The tables and columns that the request names, with the states that they must have afterwards.
     selection: Selection,
     /// Whether it applies only to the revisions that it has checked. The connectors' own routes can change them meanwhile.
@@ -85,7 +84,6 @@ impl Edit {
         cx: &Context,
         members: Members,
         mut patches: BTreeMap<String, Patch>,
-        required_patterns: Vec<String>,
         is_conditional: bool,
     ) -> Result<Self> {
         let databases = cx.databases();
@@ -97,7 +95,7 @@ impl Edit {
             return Err(not_a_member(&members, unknown));
         }
 
-        let edit = Self { members, source, sinks, required_patterns, selection: Selection::default(), is_conditional };
+        let edit = Self { members, source, sinks, selection: Selection::default(), is_conditional };
         let naming_key =
             edit.copying_sink().and_then(|sink| databases.naming_keys().find(|key| sink.patch.contains_key(*key)));
         if let Some(key) = naming_key {
@@ -115,18 +113,14 @@ impl Edit {
         let of_source = patches.entry(source.name.clone()).or_default();
 
         let mut selection = Selection::default();
-        let mut required_patterns = Vec::new();
         if selection::is_changed_by(request) {
             let config = settings::apply(source.config.clone(), of_source);
             selection = Selection::resolve(request, &table_choices(cx, &config).await?)?;
-
-            let patch = selection.patch(&config)?;
-            required_patterns = selection.hiding_patterns();
-            of_source.extend(patch);
+            of_source.extend(selection.patch(&config)?);
         }
 
         // The new lists are derived from the stored ones, so they must not overwrite a later change.
-        Ok(Self { selection, ..Self::new(cx, members, patches, required_patterns, true)? })
+        Ok(Self { selection, ..Self::new(cx, members, patches, true)? })
     }
 
     /// A mirror's own sink.
@@ -151,13 +145,7 @@ impl Edit {
                 databases.check_security(side, &change.after)?;
             }
             let known = checks::doctor(cx, side, &change.connector, &change.before, Concern::default()).await?;
-            let concern = Concern {
-                explained: None,
-                required_patterns: &self.required_patterns,
-                known: &known,
-                omits_idle_objects: true,
-                is_strict: false,
-            };
+            let concern = Concern { explained: None, known: &known, omits_idle_objects: true, is_strict: false };
             plan.findings.extend(checks::doctor(cx, side, &change.connector, &change.after, concern).await?);
         }
 

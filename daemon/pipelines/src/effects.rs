@@ -155,7 +155,7 @@ fn of_columns(
             (Following::Mirror, Reveal) => format!("{read}, and the copy gets the values of {columns} in clear"),
             (Following::Mirror, Mask) => format!("{read} to mask the copy's values of {columns}. {OLD_RECORDS}"),
             (Following::Mirror, _) => format!(
-                "the values of {columns} are no longer sent. The copy's old ones are not erased now, but a resynchronization can erase them. \
+                "the values of {columns} are no longer sent, and the sink drops those columns from a copy that it has created. \
                  {OLD_RECORDS}"
             ),
             (Following::Changes, Reveal) => format!("{read}, and the sinks get the values of {columns} in clear. {CONSENT}"),

@@ -200,11 +200,6 @@ impl Selection {
         self.tables.iter().any(|(name, is_wanted)| *is_wanted && name.text == table)
     }
 
-    /// The patterns that must hide something (invariant 16).
-    pub(crate) fn hiding_patterns(&self) -> Vec<String> {
-        self.columns.iter().filter(|(_, state)| **state != ColumnState::Clear).map(|(name, _)| name.pattern()).collect()
-    }
-
     /// The lists of a source's configuration that have to change.
     pub(crate) fn patch(&self, source: &Config) -> Result<Patch> {
         let mut lists = Lists { source, changed: BTreeMap::new() };

@@ -129,13 +129,3 @@ fn patterns(list: &str) -> Vec<String> {
     let patterns = split_list(list);
     if split_list(&patterns.join(",")) == patterns { patterns } else { vec![list.to_owned()] }
 }
-
-/// The new patterns that must hide something, because no sent value can be taken back (invariant 16). Setting the key of an option
-/// directly is the way to add a rule before its table or column exists.
-pub(crate) fn required_patterns(before: &Config, after: &Config, wanted: &MirrorSettings) -> Vec<String> {
-    let is_ahead = |key: &str| {
-        let key = present_key(key);
-        RULE_KEYS.contains(&key) && wanted.source_config.keys().any(|given| present_key(given) == key)
-    };
-    rules_beyond(after, before).into_iter().filter(|rule| !is_ahead(&rule.key)).map(|rule| rule.pattern).collect()
-}

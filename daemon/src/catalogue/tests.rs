@@ -1,7 +1,7 @@
 //! The joined catalogue has each name once, still has the released kinds, and matches the manual.
 
 use levada_connect::catalogue;
-use levada_connector_api::{Impact, Instead, KindSpec, KindTable};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Impact, Instead, KindSpec, KindTable};
 use std::collections::BTreeSet;
 
 fn tables() -> &'static [&'static KindTable] {
@@ -141,7 +141,19 @@ mod complete {
     fn every_released_name_is_still_declared() {
         let names: BTreeSet<_> = specs().map(|spec| spec.kind.name()).collect();
         let released = include_str!("../../tests/data/kinds-abbb2864.txt").lines();
-        assert_eq!(released.filter(|name| !names.contains(name)).collect::<Vec<_>>(), [""; 0]);
+        assert_eq!(released.filter(|name| !names.contains(name)).collect::<Vec<_>>(), ["unmatched_exclusion"]);
+    }
+
+    /// `ineffective_mask` has replaced this kind.
+    #[test]
+    fn a_stored_report_of_a_retired_kind_opens_and_ends_with_its_condition() {
+        super::super::install();
+        let kind = DiagnosticKind::new("unmatched_exclusion", Impact::ExposedData);
+        let stored = serde_json::to_string(&Diagnostic::note("s.t matches no table").with_kind(kind)).unwrap();
+
+        let report: Diagnostic = serde_json::from_str(&stored).unwrap();
+        assert!(report.has_impact());
+        assert_eq!(catalogue::ends(&report), Ends::WithCondition);
     }
 
     /// The problems are those of `GET /v1/connectors/NAME/health` in that release.

@@ -83,8 +83,7 @@ impl Changes {
                 return Ok(None);
             }
             Body::RowsQuery(sql) => {
-                let hides_values = capture.planner.scope.filters.redaction.has_rules()
-                    || capture.config.capture.column_include.as_deref().is_some_and(|list| !list.is_empty());
+                let hides_values = capture.planner.scope.filters.redaction.has_rules();
                 self.sole_table = hides_values.then(|| sole_table(&sql)).flatten().map(|name| name.to_lowercase());
                 self.moment.query = (!hides_values || self.sole_table.is_some()).then_some(sql);
                 return Ok(None);

@@ -8,7 +8,8 @@ use crate::{
     net::{Row, Session, quote_text},
     table::{Definition, Scope, quote_table},
 };
-use std::collections::BTreeSet;
+use levada_connector_debezium::redaction::{SeenColumn, SeenTable};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Views have no rows of their own, and MariaDB's sequences are no tables to Debezium.
 const IS_TABLE: &str = "TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')";
@@ -52,6 +53,36 @@ pub(crate) async fn list_names(session: &mut Session, scope: &Scope) -> Result<B
         .during("listing the tables")?;
     let name = |row: &Row| Some(TableName { database: row.text(0)?.to_owned(), table: row.text(1)?.to_owned() });
     Ok(rows.iter().filter_map(name).filter(|name| scope.lists_database(&name.database)).collect())
+}
+
+/// All tables that the user may see. If any rule needs them, those of the captured databases have their columns and their key.
+pub(crate) async fn list_all_names(session: &mut Session, scope: &Scope) -> Result<Vec<SeenTable>> {
+    const ACTION: &str = "listing the names that rules can match";
+    let text = |row: &Row, index: usize| row.text(index).unwrap_or_default().to_owned();
+
+    let mut tables = BTreeMap::new();
+    let sql = format!("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE {IS_TABLE}");
+    for row in session.query(&sql).await.during(ACTION)? {
+        let table = SeenTable { namespace: text(&row, 0), name: text(&row, 1), ..SeenTable::default() };
+        tables.insert((text(&row, 0), text(&row, 1)), table);
+    }
+
+    let mut databases: BTreeSet<_> = tables.keys().map(|(database, _)| database.clone()).collect();
+    databases.retain(|database| scope.filters.redaction.hides_columns() && scope.has_database(database));
+    for database in databases {
+        let sql = format!(
+            "SELECT TABLE_NAME, COLUMN_NAME, COLUMN_KEY FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {}",
+            quote_text(&database)
+        );
+        for row in session.query(&sql).await.during(ACTION)? {
+            let Some(table) = tables.get_mut(&(database.clone(), text(&row, 0))) else { continue };
+            if row.text(2) == Some("PRI") {
+                table.key.push(text(&row, 1));
+            }
+            table.columns.push(SeenColumn { name: text(&row, 1), ..SeenColumn::default() });
+        }
+    }
+    Ok(tables.into_values().collect())
 }
 
 /// The tables that `database.table` can stand for, because both names can contain a dot.

@@ -16,7 +16,7 @@ mod replication;
 mod scan;
 mod view;
 
-pub(crate) use catalog::{describe, describe_all, list_names, list_tables};
+pub(crate) use catalog::{describe, describe_all, list_all_names, list_names, list_tables};
 pub(crate) use engines::indirect_tables;
 pub(crate) use facts::{Server, facts};
 pub(crate) use hidden::find_vanished;

@@ -50,6 +50,13 @@ pub(crate) fn described_type(column: &Column) -> String {
     }
 }
 
+/// The numbers of the columns that a plan does not send.
+fn excluded_numbers(table: &Table, layout: &Layout) -> Vec<i32> {
+    let excluded = table.visible_columns().filter(|(index, _)| table.field_of(*index).is_none());
+    let known = excluded.filter_map(|(_, column)| layout.columns.iter().find(|known| known.name == column.name));
+    known.map(|known| known.number).collect()
+}
+
 impl Planner {
     /// Makes a plan write to a copy. Without a `layout`, its rows have no description, and mirroring sinks skip them.
     pub(crate) fn mirror(&self, table: &mut Table, copy: &TableCopy, layout: Option<&Layout>) -> Result<()> {
@@ -114,6 +121,7 @@ impl Planner {
             description.attach(&mut row);
             fingerprint = of_row_schema(&row);
             description.version = copy.version;
+            description.excluded = excluded_numbers(table, numbered);
             description.attach(&mut row);
         }
         (table.topic, table.value_schema) = (topic.into(), Arc::new(row));

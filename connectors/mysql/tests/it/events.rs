@@ -96,11 +96,12 @@ fn columns_are_filtered_and_masked(server: &Server) {
     server.reset(
         "CREATE TABLE t (a INT, b INT, secret TEXT, hidden INT INVISIBLE DEFAULT 5, gone INT, PRIMARY KEY (b, a));
          CREATE TABLE other (id INT); CREATE TABLE k (id INT PRIMARY KEY, code INT);
+         CREATE TABLE unlisted (id INT PRIMARY KEY, n INT); INSERT INTO unlisted VALUES (1, 1);
          INSERT INTO t VALUES (1, 2, 'x', 0); INSERT INTO other VALUES (1); INSERT INTO k VALUES (1, 8)",
     );
     let keys = [
         ("table.exclude.list", "d.other"),
-        ("column.include.list", "d.t.(b|secret|hidden),d.(k|mark).*"),
+        ("column.include.list", "d.t.(a|b|secret|hidden),d.(k|mark).*,d.unlisted.n"),
         ("column.mask.with.3.chars", "d.t.secret"),
         ("message.key.columns", "d.k:code"),
         ("skip.messages.without.change", "true"),
@@ -109,7 +110,8 @@ fn columns_are_filtered_and_masked(server: &Server) {
     let mut records = run.sync_records(server);
     server.run("INSERT INTO t VALUES (3, 4, 'y', 0); UPDATE t SET gone = 1; INSERT INTO other VALUES (2)");
     records.extend(run.sync_records(server));
-    assert_eq!(records.iter().map(short).collect::<Vec<_>>(), ["r k 1|8", "r t 2|***|5", "c t 4|***|5"]);
+    assert_eq!(records.iter().map(short).collect::<Vec<_>>(), ["r k 1|8", "r t 1|2|***|5", "c t 3|4|***|5"]);
+    assert!(run.has_problem("column.include.list omits column d.unlisted.id"));
     let keys: Vec<_> = records.iter().map(|record| json(&record.key).to_string()).collect();
     assert_eq!(keys, [r#"{"code":8}"#, r#"{"b":2,"a":1}"#, r#"{"b":4,"a":3}"#]);
 }

@@ -21,6 +21,7 @@ on_both_servers!(
     column_grants_are_respected,
     a_mirror_copies_one_database,
     ineffective_rules_are_findings,
+    an_unchecked_rule_that_matches_nothing_stops_its_table,
 );
 
 mod other_names {
@@ -327,10 +328,26 @@ fn a_mirror_copies_one_database(server: &Server) {
 
 fn ineffective_rules_are_findings(server: &Server) {
     server.reset("CREATE TABLE t (id CHAR(5) PRIMARY KEY, pin INT, email TEXT)");
-    // Not all tables are checked, and these precede `t`.
+    // Not all tables are probed, and these precede `t`.
     server.run(&(0..200).map(|n| format!("CREATE TABLE a{n} (n INT)")).collect::<Vec<_>>().join(";"));
-    let config = config(server, &[("column.mask.with.3.chars", "d.t.id,d.t.pin,d.t.email,t.email")]);
+    let config = config(server, &[("column.mask.with.3.chars", ".*id,d.t.pin,.*email,t.email")]);
     let found = MySqlSource::mysql().info().config_def.warnings(&config);
     assert!(found.iter().all(|one| one.kind == DiagnosticKind::INEFFECTIVE_MASK), "{found:?}");
     assert_eq!(found.iter().filter_map(|one| one.occurrence.as_deref()).collect::<Vec<_>>(), ["t.email"]);
+}
+
+fn an_unchecked_rule_that_matches_nothing_stops_its_table(server: &Server) {
+    server.reset(TABLES);
+    let mut run = Run::start(server, &[("column.exclude.list", "d.t.emial"), ("table.exclude.list", "d.secrets")]);
+    run.sync(server);
+    server.run(&[insert("t", 2), insert("secret", 2)].join(";"));
+    run.sync(server);
+
+    assert_hidden(&run);
+    assert!(run.has_problem("table d.t is stopped, because d.t.emial matches no column"));
+    assert!(run.has_problem("table d.secret is stopped"));
+
+    run.restart(&[("column.exclude.list", "d.t.(email|tax)"), ("table.exclude.list", "d.secret")]);
+    server.run(&insert("t", 3));
+    assert_eq!(run.sync(server), ["c t 3"]);
 }

@@ -29,7 +29,7 @@ pub(crate) use identities::{
     PROBE_TIME, TableIdentity, empty_relations, filled_columns, has_row, identities, identities_of, recreated,
     seen_position, written_tables,
 };
-pub(crate) use names::observe_names;
+pub(crate) use names::{all_names, observe_names};
 pub(crate) use publication::{Publication, PublicationState, shown};
 pub(crate) use restore::{RestoreSigns, ToolSession};
 pub(crate) use revision::{Revision, Revisions, revision_lifetime};

@@ -61,21 +61,7 @@ pub(crate) async fn observe_names(sql: &Sql, filters: &Filters, only: Option<u32
             )
         },
     );
-    let query = format!(
-        "SET LOCAL jit = off; SELECT json_build_object('id', c.oid::int8, 'namespace', n.nspname, 'name', c.relname, \
-         'is_partition', c.relispartition, 'ancestors', {}::int8[], 'columns', coalesce(({columns}), '[]'), \
-         'key', {EVENT_KEY}) \
-         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p') AND {condition} \
-         AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'",
-        ancestors("c.oid")
-    );
-    let mut tables: Vec<SeenTable> = Vec::new();
-    for row in sql.rows("the names of the tables can't be read", &query).await? {
-        tables.push(
-            serde_json::from_str(text(&row, 0)?)
-                .map_err(|error| Error::Protocol(format!("an invalid table: {error}")))?,
-        );
-    }
+    let mut tables = read_names(sql, columns, &condition).await?;
     tables.sort_by_key(|table| (table.ancestors.len(), table.id));
     redaction.observe(&tables, only.map(u64::from));
 
@@ -84,4 +70,30 @@ pub(crate) async fn observe_names(sql: &Sql, filters: &Filters, only: Option<u32
     let captured = tables.iter().filter(|table| filters.table_with_id(table.id, &table.namespace, &table.name));
     redaction.review_observed(captured, only.is_none());
     Ok(())
+}
+
+/// The names of all tables and of their columns.
+pub(crate) async fn all_names(sql: &Sql) -> Result<Vec<SeenTable>> {
+    read_names(sql, COLUMN_NAMES, "true").await
+}
+
+/// The tables `c` that meet a condition, each with the result of the query for its `columns`.
+async fn read_names(sql: &Sql, columns: &str, condition: &str) -> Result<Vec<SeenTable>> {
+    let query = format!(
+        "SET LOCAL jit = off; SELECT json_build_object('id', c.oid::int8, 'namespace', n.nspname, 'name', c.relname, \
+         'is_partition', c.relispartition, 'ancestors', {}::int8[], 'columns', coalesce(({columns}), '[]'), \
+         'key', {EVENT_KEY}) \
+         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p') AND {condition} \
+         AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'",
+        ancestors("c.oid")
+    );
+
+    let mut tables = Vec::new();
+    for row in sql.rows("the names of the tables can't be read", &query).await? {
+        tables.push(
+            serde_json::from_str(text(&row, 0)?)
+                .map_err(|error| Error::Protocol(format!("an invalid table: {error}")))?,
+        );
+    }
+    Ok(tables)
 }

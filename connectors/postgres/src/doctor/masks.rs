@@ -1,37 +1,49 @@
-//! Column masks and column lists that match nothing, or that cannot hide a key. Either would send a sensitive column in clear.
+//! Masks and exclusions that match nothing, or that cannot hide a key. Either would send sensitive data in clear.
 
-use super::{Facts, Finding, Severity};
+use super::{Finding, Severity};
 use crate::{
-    catalog::{EVENT_KEY, TableId, text},
+    catalog::{self, EVENT_KEY, TableId, text},
     error::Result,
     filter::Filters,
     net::Sql,
 };
-use levada_connector_api::Config;
-use levada_connector_debezium::{redaction::unmatched_rules, unmatched::rejects_new_rule};
+use levada_connector_api::{Config, Diagnostic};
+use levada_connector_debezium::{ineffective::RulePatterns, redaction::SeenTable};
 use std::collections::BTreeSet;
 
-/// A finding for each pattern that matches no column.
-pub(crate) async fn ineffective_masks(
-    sql: &Sql,
-    raw: &Config,
-    facts: &Facts,
-    filters: &Filters,
-) -> Result<Vec<Finding>> {
-    // Without columns, every pattern is a finding.
-    if unmatched_rules(raw, "schema", &[]).is_empty() {
-        return Ok(Vec::new());
+/// The patterns of a configuration's rules, and the names that they could match.
+pub(crate) struct RuleCheck {
+    patterns: RulePatterns,
+    tables: Vec<SeenTable>,
+}
+
+impl RuleCheck {
+    pub(crate) async fn load(sql: &Sql, raw: &Config) -> Result<Self> {
+        let patterns = RulePatterns::new(raw, "schema");
+        let tables = if patterns.is_empty() { Vec::new() } else { catalog::all_names(sql).await? };
+        Ok(Self { patterns, tables })
     }
 
-    let captured = facts.tables.iter().map(|table| &table.id).collect();
-    let mut columns = filters.redaction.matched_columns();
-    columns.extend(column_names(sql, &captured, "true").await?.into_iter().map(|(id, name)| format!("{id}.{name}")));
+    /// A warning for each pattern that matches nothing. The worker rejects a save that adds one.
+    pub(crate) fn findings(&self, filters: &Filters) -> Vec<Finding> {
+        let found = self.patterns.findings(filters, &self.tables).into_iter();
+        found.map(|diagnostic| keyed(diagnostic, Severity::Warning)).collect()
+    }
 
-    let findings = unmatched_rules(raw, "schema", &columns).into_iter().map(|(key, diagnostic)| {
-        let rejects = rejects_new_rule(raw, &diagnostic, columns.iter().cloned());
-        Finding::of(key, if rejects { Severity::Error } else { Severity::Warning }, diagnostic)
-    });
-    Ok(findings.collect())
+    /// Stops the tables that a new one of those patterns may mean, and returns their reports.
+    pub(crate) fn stop_tables(&self, filters: &Filters) -> Vec<Diagnostic> {
+        self.patterns.check_new(filters, &self.tables)
+    }
+}
+
+fn keyed(diagnostic: Diagnostic, severity: Severity) -> Finding {
+    Finding { key: diagnostic.key.clone().unwrap_or_default(), severity, diagnostic }
+}
+
+/// The observed tables whose key an include list omits. They are stopped, so they explain an empty selection.
+pub(super) fn unlisted_keys(filters: &Filters, is_selection_empty: bool) -> Vec<Finding> {
+    let severity = if is_selection_empty { Severity::Error } else { Severity::Warning };
+    filters.redaction.unlisted_keys().into_iter().map(|diagnostic| keyed(diagnostic, severity)).collect()
 }
 
 /// An error for each observed table whose key has a rule other than a hash. A task does not check this, and only stops the table.
@@ -44,7 +56,7 @@ pub(super) fn rules_on_keys(filters: &Filters) -> Vec<Finding> {
 pub(crate) async fn key_columns(sql: &Sql, captured: &BTreeSet<&TableId>, filters: &Filters) -> Result<Vec<String>> {
     let chosen = |id: &TableId| filters.key_columns(&id.schema, &id.name);
 
-    let mut columns = column_names(sql, captured, &format!("a.attname = ANY ({EVENT_KEY})")).await?;
+    let mut columns = own_key_columns(sql, captured).await?;
     columns.retain(|(id, _)| chosen(id).is_none());
     for id in captured {
         columns.extend(chosen(id).unwrap_or_default().iter().map(|name| ((*id).clone(), name.clone())));
@@ -52,13 +64,13 @@ pub(crate) async fn key_columns(sql: &Sql, captured: &BTreeSet<&TableId>, filter
     Ok(columns.into_iter().map(|(id, name)| format!("{id}.{name}")).collect())
 }
 
-/// The columns `a` of the `captured` tables `c` that meet a condition.
-async fn column_names(sql: &Sql, captured: &BTreeSet<&TableId>, condition: &str) -> Result<Vec<(TableId, String)>> {
+/// The columns of the keys that the `captured` tables have without `message.key.columns`.
+async fn own_key_columns(sql: &Sql, captured: &BTreeSet<&TableId>) -> Result<Vec<(TableId, String)>> {
     let query = format!(
         "SET LOCAL jit = off; SELECT n.nspname, c.relname, a.attname FROM pg_attribute a \
          JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.relkind IN ('r', 'p') AND n.nspname NOT LIKE 'pg\\_%' AND a.attnum > 0 AND NOT a.attisdropped \
-         AND {condition} ORDER BY 1, 2, a.attnum"
+         AND a.attname = ANY ({EVENT_KEY}) ORDER BY 1, 2, a.attnum"
     );
 
     let mut columns = Vec::new();

@@ -24,7 +24,7 @@ mod standby_source;
 pub(crate) use awaited_slots::awaited_slots;
 pub(crate) use facts::{Facts, TableFacts, unlogged};
 pub(crate) use failover::chooses_failover;
-pub(crate) use masks::{ineffective_masks, key_columns};
+pub(crate) use masks::{RuleCheck, key_columns};
 pub(crate) use money::{misread_money, money_factor, wrong_money_scale};
 pub(crate) use permissions::try_permissions;
 pub(crate) use rules::{dropping_slot, evaluate, partition_caveat, publication_object, slot_object, too_many};
@@ -35,19 +35,20 @@ use crate::{
     catalog::{self, Holder},
     config::SourceConfig,
     error::{Error, Result},
-    filter::Filters,
     net::{LEVADA, SourceServer, Sql},
 };
 use levada_connector_api::{
     Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy,
     Severity::{Degraded, Note, Stalled},
 };
-use levada_connector_debezium::unmatched::{rejects_new_rule, unmatched_patterns};
+use levada_connector_debezium::unmatched::unmatched_patterns;
 use levada_table_sync::source::trimming;
 use std::{fmt, time::Duration};
 
 /// The maximum number of tables that the prose of one message lists. SQL statements are always complete.
 const MAX_NAMES: usize = 20;
+
+const TABLES_KEY: &str = "table.include.list";
 
 /// The maximum time that validation waits for the server.
 const VALIDATION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -183,8 +184,9 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
         let mut findings = evaluate(config, &facts);
         findings.extend(uncertain);
         findings.extend(rules::policies_of_new_mirror(config, &facts));
-        findings.extend(ineffective_masks(&sql, raw, &facts, &filters).await?);
-        findings.extend(unmatched(&sql, raw, &filters, &findings).await?);
+        findings.extend(RuleCheck::load(&sql, raw).await?.findings(&filters));
+        findings.extend(masks::unlisted_keys(&filters, is_selection_empty(&findings)));
+        findings.extend(unmatched(&sql, raw, &findings).await?);
         let is_rejected =
             findings.iter().any(|finding| finding.severity == Severity::Error && finding.key == installed::KEY);
         findings.extend(Box::pin(installed::find(&sql, config, &facts, &filters, is_rejected)).await?);
@@ -225,25 +227,21 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
     result.await.unwrap_or_else(|error| vec![access::finding(&error)])
 }
 
-/// The table patterns that match nothing. They explain an empty selection, so they are errors if that is one.
-pub(crate) async fn unmatched(
-    sql: &Sql,
-    raw: &Config,
-    filters: &Filters,
-    findings: &[Finding],
-) -> Result<Vec<Finding>> {
-    const KEY: &str = "table.include.list";
+/// Whether the findings reject the lists, because they select no table.
+fn is_selection_empty(findings: &[Finding]) -> bool {
+    findings.iter().any(|finding| finding.key == TABLES_KEY && finding.severity.is_blocking())
+}
+
+/// The table patterns that select nothing. They explain an empty selection, so they are errors if that is one.
+pub(crate) async fn unmatched(sql: &Sql, raw: &Config, findings: &[Finding]) -> Result<Vec<Finding>> {
     let tables = catalog::all_tables(sql).await?;
-    let mut names: Vec<_> = tables.iter().map(|(_, id)| (id.schema.as_str(), id.name.as_str())).collect();
-    let former = filters.redaction.matched_tables();
-    names.extend(former.iter().map(|(schema, name)| (schema.as_str(), name.as_str())));
-    let is_empty = findings.iter().any(|finding| finding.key == KEY && finding.severity.is_blocking());
+    let names: Vec<_> = tables.iter().map(|(_, id)| (id.schema.as_str(), id.name.as_str())).collect();
+
+    let is_empty = is_selection_empty(findings);
     let finding = |diagnostic: Diagnostic| {
         let key = diagnostic.key.clone().unwrap_or_default();
-        let captured = names.iter().filter(|(schema, name)| filters.table(schema, name));
-        let captured = captured.map(|(schema, name)| format!("{schema}.{name}"));
-        let rejects = (is_empty && key == KEY) || rejects_new_rule(raw, &diagnostic, captured);
-        Finding { severity: if rejects { Severity::Error } else { Severity::Warning }, key, diagnostic }
+        let severity = if is_empty && key == TABLES_KEY { Severity::Error } else { Severity::Warning };
+        Finding { key, severity, diagnostic }
     };
     Ok(unmatched_patterns(raw, "schema", &names).into_iter().map(finding).collect())
 }

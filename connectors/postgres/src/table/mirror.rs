@@ -60,6 +60,8 @@ impl Builder {
             layout.columns.iter().map(numbered).collect()
         };
         let mut received: Vec<_> = layout.columns.iter().cloned().zip(treatments).collect();
+        let hidden = received.iter().filter(|(_, treatment)| !treatment.is_sent);
+        let excluded = hidden.map(|(column, _)| column.number).collect();
         received.retain(|(_, treatment)| source != RowSource::Query || treatment.is_sent);
         received.sort_by_key(|(column, _)| column.is_unsent);
         let (received, treatments): (Vec<_>, Vec<_>) = received.into_iter().unzip();
@@ -119,6 +121,7 @@ impl Builder {
                 description.attach(row);
                 fingerprint = of_row_schema(row);
                 description.version = copy.version;
+                description.excluded = excluded;
                 description.partitions = self.partitions.get(&copy.table_id).cloned().unwrap_or_default();
                 description.generated = self.ordinary_columns.get(&copy.table_id).map(|ordinary| {
                     received.iter().map(|column| column.number).filter(|number| !ordinary.contains(number)).collect()

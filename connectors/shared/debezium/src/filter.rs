@@ -64,6 +64,16 @@ impl Filters {
         !(self.is_system)(schema, table) && !self.left_out.contains((schema, table))
     }
 
+    /// Whether the lists select a table that is not the server's own, even if it is stopped or left out.
+    pub(crate) fn is_chosen(&self, schema: &str, table: &str) -> bool {
+        !(self.is_system)(schema, table) && self.redaction.chooses((schema, table))
+    }
+
+    /// Whether all tables of a namespace are the server's own.
+    pub(crate) fn is_system_namespace(&self, schema: &str) -> bool {
+        (self.is_system)(schema, "")
+    }
+
     /// Whether the lists select a table, even if it is [left out](LeftOut).
     pub fn lists(&self, schema: &str, table: &str) -> bool {
         self.redaction.selects(None, (schema, table))

@@ -29,8 +29,4 @@ levada_connector_api::declare_kinds! {
     /// The source has ignored a signal or a part of it, so what was requested does not happen. No data is harmed.
     /// Correct the signal as the report says, and resend it.
     pub(crate) SIGNAL_IGNORED = "signal_ignored", None, WithCondition, notable;
-
-    /// A pattern that excludes tables matches none, so the tables that it means may be captured. A pattern must match a
-    /// whole qualified name. Correct or remove it.
-    pub(crate) UNMATCHED_EXCLUSION = "unmatched_exclusion", ExposedData, WithCondition;
 }

@@ -11,6 +11,7 @@ pub mod filter;
 pub mod fingerprint;
 pub mod gap_wait;
 pub mod incremental;
+pub mod ineffective;
 pub mod kinds;
 pub mod left_out;
 pub mod load;

@@ -1,20 +1,14 @@
-//! Finds the table patterns of a configuration that match nothing, and says how to correct them.
+//! Finds the patterns that select tables and match nothing, and says how to correct them. Those that hide data are
+//! [checked more strictly](crate::ineffective).
 
-use crate::{kinds::UNMATCHED_EXCLUSION, pattern::Patterns};
+use crate::pattern::Patterns;
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
 use levada_java_compat::regex::split_list;
 use std::collections::BTreeSet;
 
-/// In the validation of a save with a preset, the worker passes the hiding patterns that the save adds, one on each line.
-const ADDED_PATTERNS_KEY: &str = "levada.added.patterns";
-
 /// The keys that list tables.
-const LISTS: [&str; 4] = [
-    "table.include.list",
-    "table.exclude.list",
-    "snapshot.include.collection.list",
-    "snapshot.select.statement.overrides",
-];
+const LISTS: [&str; 3] =
+    ["table.include.list", "snapshot.include.collection.list", "snapshot.select.statement.overrides"];
 
 /// A diagnostic for each pattern that matches none of the server's `tables`, captured or not, as pairs of namespace and name.
 /// `namespace` is `schema` or `database`.
@@ -35,10 +29,9 @@ pub fn unmatched_patterns(config: &Config, namespace: &str, tables: &[(&str, &st
         }
     }
     let namespaces: Vec<_> = tables.iter().map(|(namespace, _)| (*namespace).to_owned()).collect();
-    for key in ["include", "exclude"].map(|list| format!("{namespace}.{list}.list")) {
-        for pattern in without_match(&split_list(value(&key)), &namespaces) {
-            found.push(diagnostic(&key, pattern, &format!("no {namespace} that has a table")));
-        }
+    let key = format!("{namespace}.include.list");
+    for pattern in without_match(&split_list(value(&key)), &namespaces) {
+        found.push(diagnostic(&key, pattern, &format!("no {namespace} that has a table")));
     }
     found
 }
@@ -51,25 +44,10 @@ fn without_match<'a>(patterns: &'a [String], names: &'a [String]) -> impl Iterat
 }
 
 fn diagnostic(key: &str, pattern: &str, what: &str) -> Diagnostic {
-    let kind = if key.contains(".exclude.") { UNMATCHED_EXCLUSION } else { DiagnosticKind::UNMATCHED_PATTERN };
     Diagnostic::note(format!("{pattern} in {key} matches {what}"))
-        .with_kind(kind)
+        .with_kind(DiagnosticKind::UNMATCHED_PATTERN)
         .with_key(key)
         .with_occurrence(pattern)
-}
-
-/// Whether a finding rejects the configuration: it is about a newly added mask or exclusion that misses one of the `captured`
-/// tables or columns only because it lacks the namespace. Sent values cannot be taken back (invariant 16).
-pub fn rejects_new_rule(config: &Config, found: &Diagnostic, captured: impl Iterator<Item = String>) -> bool {
-    let hides = found.kind == DiagnosticKind::INEFFECTIVE_MASK || found.key.as_deref() == Some("table.exclude.list");
-    let mut added = config.get(ADDED_PATTERNS_KEY).into_iter().flat_map(|patterns| patterns.lines());
-    let Some(pattern) = added.find(|pattern| hides && found.occurrence.as_deref() == Some(*pattern)) else {
-        return false;
-    };
-
-    let names: Vec<_> = captured.collect();
-    let compiled = Patterns::new(&[pattern]);
-    !names.iter().any(|name| compiled.matches(name)) && !qualified_forms(pattern, &names).is_empty()
 }
 
 /// The fix for a pattern that matches one of the qualified `names` only without its namespace.
@@ -114,6 +92,6 @@ mod tests {
         assert!(messages("table.include.list", "orders|items")[0].ends_with("public.(orders|items)"));
         assert_eq!(messages("message.key.columns", "public.orders:a,b;log:c").len(), 1);
         assert_eq!(messages("replica.identity.autoset.values", "public.orders:FULL,log:FULL").len(), 1);
-        assert_eq!(messages("schema.exclude.list", "audit,adit").len(), 1);
+        assert_eq!(messages("schema.include.list", "audit,adit").len(), 1);
     }
 }

@@ -29,6 +29,11 @@ levada_connector_api::declare_kinds! {
     /// too. The report also ends with the first record after you drop it.
     pub(crate) ESCAPED_COLUMN = "escaped_column", MissingData, AtDismissal;
 
+    /// A mirror's copy has a column that the source excludes, so its values are outdated and not hidden. The sink has
+    /// kept it because the table was adopted, because of `mirror.drop.columns=false`, or because an earlier release has
+    /// excluded it. The table cannot be verified until you run the SQL in the report. Then restart the sink.
+    pub(crate) EXCLUDED_COLUMN_KEPT = "excluded_column_kept", ExposedData, WithCondition;
+
     /// A column cannot hold the SRID of its geometries. Such a row is rejected, unless `losses.allowed` has `srid` or
     /// `rounding.allowed` is true. Change the column as the report says, restart the task and run `levada resync`.
     pub(crate) LOST_SRID = "lost_srid", WrongData, AtVerification

@@ -54,8 +54,9 @@ levada_connector_api::declare_kinds! {
         | AcceptedWith("ignore.default.for.nullables") | AcceptedWith("optional.for.nullables")
         | AcceptedWith("auto.register.schemas");
 
-    /// A rule that should mask or exclude a column [matches none](../guides/masking.md#rules-that-match-nothing), so the
-    /// values that it means reach the topics in clear. Correct the rule. Records that were already written keep their values.
+    /// A mask or an exclusion [matches nothing](../guides/masking.md#rules-that-match-nothing), so the data that it means
+    /// may reach the topics in clear. Correct or remove the rule, or add its pattern to `masking.future.list`. Records that
+    /// were already written keep their values.
     DiagnosticKind::INEFFECTIVE_MASK, WithCondition;
 
     /// PostgreSQL [rejects the application's updates and

@@ -10,7 +10,7 @@ use crate::{
     worker::VALIDATION_LABEL,
 };
 use levada_bus::BoxFuture;
-use levada_connector_api::{Config, ConnectorError, Preset};
+use levada_connector_api::{Config, ConnectorError, ConnectorKind, Diagnostic, Preset};
 use levada_converters::BuiltinRegistry;
 use levada_env::{crash::ThreadLabel, time};
 use levada_telemetry::secrets::{self, Masks};
@@ -105,11 +105,36 @@ impl HerderHandle {
 
         validation.reject_mistaken_paths(&stored, &config);
 
+        if !is_offline && validation.has_new_rules() && validation.error_count() == 0 {
+            validation.reject_ineffective_rules(self.advice(&config).await?);
+        }
+
         if !is_offline {
             validation.excess_factors = replication::excess_factors(self, validation.plugin.info.kind, &config).await;
             validation.warnings.extend(validation.excess_factors.iter().map(ToString::to_string));
         }
         Ok(validation)
+    }
+
+    /// A connector's own warnings about a configuration. It may connect to its servers.
+    pub async fn advice(&self, stored: &Config) -> Result<Vec<Diagnostic>, HerderError> {
+        let plugin = self.view.registry().placed(stored, Lifetime::Request);
+        let plugin = plugin.map_err(|error| HerderError::BadRequest(error.to_string()))?;
+        let options = Arc::clone(&self.options);
+
+        let mut stored = stored.clone();
+        stored.extend(self.redaction_state(&stored).await.unwrap_or_default());
+        // A sink compares its target with the cluster, as its tasks would.
+        if plugin.info.kind == ConnectorKind::Sink && plugin.is_own() {
+            options.cluster.add_to(&mut stored);
+        }
+
+        let advise = move || {
+            let _label = ThreadLabel::new(VALIDATION_LABEL);
+            Ok(validate::advice(&plugin, &options.policy.presets(), &options.providers, &stored))
+        };
+        let advised = self.worker.calls().call("validate", advise).await;
+        advised.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))
     }
 
     /// The findings that need no connection to a server.

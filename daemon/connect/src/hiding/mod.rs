@@ -5,6 +5,7 @@
 mod added;
 mod coverage;
 mod misspelled;
+mod new_rules;
 mod reveals;
 mod rule;
 #[cfg(test)]
@@ -19,8 +20,9 @@ pub use added::rule_keys;
 pub use coverage::literal_names;
 pub(crate) use misspelled::STOPPED_TABLES_KEY;
 pub use misspelled::{Misspelling, misspellings, unlisted_transforms};
+pub(crate) use new_rules::NewRules;
 pub use reveals::edited_rules;
 pub use reveals::in_force;
 pub use reveals::{Reveal, reveals, reveals_column};
-pub(crate) use rule::{PROVIDED_SALTS_KEY, with_added_patterns};
+pub(crate) use rule::PROVIDED_SALTS_KEY;
 pub use rule::{Rule, hides, rules_beyond, selects};

@@ -8,8 +8,6 @@ use levada_connector_api::Config;
 use levada_java_compat::regex::split_list;
 use std::{cmp::Reverse, collections::BTreeSet, fmt};
 
-/// Gives a CDC source's validation the hiding patterns that a save adds, one on each line. It is never stored.
-const ADDED_PATTERNS_KEY: &str = "levada.added.patterns";
 /// Gives a CDC source's task the patterns of the hashes whose salt a config provider has supplied. It is never stored.
 pub(crate) const PROVIDED_SALTS_KEY: &str = "levada.provided.salts";
 
@@ -133,17 +131,4 @@ pub fn rules_beyond(config: &Config, other: &Config) -> Vec<Rule> {
     let identity = |rule: &Rule| (present_key(&rule.key).to_owned(), rule.pattern.clone());
     let known: BTreeSet<_> = written(other, hides).iter().map(identity).collect();
     written(config, hides).into_iter().filter(|rule| !known.contains(&identity(rule))).collect()
-}
-
-/// `config` with the patterns that `replaced` lacks, if there are any. A source may reject only those, because a stored
-/// configuration must stay valid.
-pub(crate) fn with_added_patterns(config: &Config, replaced: &Config) -> Option<Config> {
-    let added: Vec<_> = rules_beyond(config, replaced).into_iter().map(|rule| rule.pattern).collect();
-    if added.is_empty() {
-        return None;
-    }
-
-    let mut config = config.clone();
-    config.insert(ADDED_PATTERNS_KEY.to_owned(), added.join("\n"));
-    Some(config)
 }

@@ -1,8 +1,6 @@
 //! The errors and warnings of a validation, as the REST API and `levada doctor` report them.
 
-use super::RawConfig;
-use crate::preset::spellings::TABLES_KEY;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, Severity};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, Severity};
 use serde::{Deserialize, Serialize};
 
 /// Everything that validating a configuration found.
@@ -37,23 +35,6 @@ impl FindingList {
         for finding in self.findings.iter_mut().filter(|finding| finding.is_obstacle()) {
             "error".clone_into(&mut finding.severity);
         }
-        self.recount();
-    }
-
-    /// Turns a warning about a rule of `config` that hides nothing into an error. Written values cannot be taken back, so
-    /// a user who has just entered the rule should correct it first.
-    pub fn reject_ineffective_rules(&mut self, config: &RawConfig) {
-        for finding in &mut self.findings {
-            // A selection of tables is no rule that hides data.
-            let key = finding.key.as_ref().filter(|key| config.contains_key(*key) && *key != TABLES_KEY);
-            let Some(key) = key.filter(|_| finding.kind.impact() == Impact::ExposedData) else { continue };
-
-            let explain = |text: &str| format!("`{key}` would let data reach the target that it should hide: {text}");
-            finding.summary = finding.summary.as_deref().map(explain);
-            finding.message = explain(&finding.message);
-            "error".clone_into(&mut finding.severity);
-        }
-
         self.recount();
     }
 

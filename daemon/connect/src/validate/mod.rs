@@ -34,7 +34,7 @@ pub use unknown::unknown_keys;
 
 use crate::{
     config_provider::{Providers, Recency, missing_providers},
-    hiding,
+    hiding::NewRules,
     plugin::{Lifetime, NotFound, Plugin, Registry, placement},
     preset::{self, Presets},
     stages::{PluginStages, with_password_keys},
@@ -128,6 +128,8 @@ pub struct Validation {
     pub warnings: Vec<String>,
     /// The keys with a path that would name another place than its user means.
     mistaken_paths: Vec<(String, PathMistake)>,
+    /// The masks and exclusions that a save of a source would add.
+    new_rules: NewRules,
     /// The replication factors that the cluster has rejected. Each also has a warning.
     pub excess_factors: Vec<ExcessFactor>,
 }
@@ -141,6 +143,22 @@ impl Validation {
                 self.reject(&key, mistake.message(&key));
             }
         }
+    }
+
+    /// Whether a save would add masks or exclusions, so that [`Self::reject_ineffective_rules`] has to follow.
+    pub(crate) fn has_new_rules(&self) -> bool {
+        !self.new_rules.is_empty()
+    }
+
+    /// Rejects each new rule that hides nothing according to the connector's `advice`, because values that were sent cannot be
+    /// taken back (invariant 16).
+    pub(crate) fn reject_ineffective_rules(&mut self, mut advice: Vec<Diagnostic>) {
+        advice.retain(|finding| self.new_rules.are_faulted_by(finding));
+
+        for finding in &advice {
+            self.items.error(finding.key.as_deref().unwrap_or_default(), None, finding.to_string());
+        }
+        self.items.classify(advice);
     }
 
     /// Adds an error that depends on the state of the cluster.
@@ -233,18 +251,9 @@ pub fn validate(
     let mut slips = transforms::check(&mut items, &stages, selected);
     rules::topic_creation(&mut items, plugin.info.kind, config, policy);
     let violations = policy.restrictions.violations(plugin, config);
-    let with_preset = replaced.filter(|_| effective.preset.is_some() && plugin.info.kind == ConnectorKind::Source);
-    let marked = with_preset.and_then(|replaced| {
-        hiding::with_added_patterns(config, &providers.resolve_each(replaced, Recency::Known).0.config)
-    });
     // Skip the plugin's rules after a violation or in an offline validation, because they could open the forbidden file
     // or connect to a server.
-    plugin_checks::own_keys(
-        &mut items,
-        plugin,
-        marked.as_ref().unwrap_or(config),
-        violations.is_empty() && !policy.is_offline,
-    );
+    plugin_checks::own_keys(&mut items, plugin, config, violations.is_empty() && !policy.is_offline);
     let default_placement = registry.lookup(&stored).map_or(plugin.placement, |listed| listed.placement);
     plugin_checks::placement_keys(&mut items, default_placement, &stored);
     slips.extend(placement::warning(default_placement, &stored));
@@ -296,7 +305,23 @@ pub fn validate(
 
     let files = policy.restrictions.files.iter();
     let mistaken_paths = files.flat_map(|files| files.mistaken_paths(plugin, config)).collect();
-    Ok(Validation { class, plugin: Arc::clone(plugin), items, warnings, mistaken_paths, excess_factors: Vec::new() })
+
+    // A rule that the preset adds is not the user's, so it is never new.
+    let new_rules = replaced.filter(|_| plugin.info.kind == ConnectorKind::Source).map(|replaced| {
+        let replaced = providers.resolve_each(replaced, Recency::Known).0.config;
+        NewRules::between(&replaced, &resolved.config, |pattern| masks.masked(&resolved.masked(pattern)).into_owned())
+    });
+    let new_rules = new_rules.unwrap_or_default();
+
+    Ok(Validation {
+        class,
+        plugin: Arc::clone(plugin),
+        items,
+        warnings,
+        mistaken_paths,
+        new_rules,
+        excess_factors: Vec::new(),
+    })
 }
 
 /// The errors and the warnings of `transforms` and `predicates` alone.

@@ -199,7 +199,7 @@ impl Connectors {
             keyed_rows::mark_new_topics(&mut stored);
         }
 
-        let mut warnings = pipeline_checks::advice(&self.monitor, &stored).await?;
+        let mut warnings = self.herder().advice(&stored).await?;
         if let Some(profile) = &profile {
             if profile.declaration.monitors_advice {
                 pipeline_checks::store_warnings(&self.monitor, profile, warnings.clone()).await;
@@ -213,7 +213,6 @@ impl Connectors {
         }
 
         findings.reject_obstacles();
-        findings.reject_ineffective_rules(config);
 
         // A save's rejection would mostly repeat those errors.
         if let Some(profile) = profile.filter(|_| findings.error_count == 0) {

@@ -47,7 +47,7 @@ pub const FIRST_STEPS: &[(&str, &str)] = &[
     ("incomplete_window", "Correct the key that the report names, and have the window read again."),
     (
         "ineffective_mask",
-        "Correct the rule, so that it matches the column. Records that were already written keep their values.",
+        "Correct the rule, so that it matches what it should hide. Records that were already written keep their values.",
     ),
     ("missed_lines", "Recover the lines from the rotated file. FileSource can follow rotated files with a pattern."),
     ("missed_records", "Compare the target with the API, and apply the setting that the report names."),
@@ -93,7 +93,6 @@ pub const FIRST_STEPS: &[(&str, &str)] = &[
         "Use the column's new name in the target and in the sink's list of fields, and repair the table.",
     ),
     ("unlogged_engine", "Exclude the table, or capture the tables that the application writes to."),
-    ("unmatched_exclusion", "Correct the pattern, so that it matches what should be excluded, or remove it."),
     (
         "unmatched_pattern",
         "Correct the pattern, which must match a whole qualified name, unless the table will be created later.",

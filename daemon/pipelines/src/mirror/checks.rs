@@ -64,12 +64,8 @@ pub(super) async fn examine(cx: &Context, definition: &mut Definition) -> Result
     plan.advice = databases.creation_advice(&definition.source).map(str::to_owned);
     // The source's own message about an empty selection names keys that the user has not written.
     let is_empty = source.as_ref().is_ok_and(|source| source.tables.is_empty());
-    let concern = Concern {
-        explained: is_empty.then_some(TABLES_KEY),
-        required_patterns: &definition.required_patterns,
-        is_strict: definition.is_strict,
-        ..Concern::default()
-    };
+    let concern =
+        Concern { explained: is_empty.then_some(TABLES_KEY), is_strict: definition.is_strict, ..Concern::default() };
     let (of_source, of_sink) = tokio::join!(
         doctor(cx, SOURCE, &source_name, &definition.source, concern),
         doctor(cx, TARGET, &sink_name, &definition.sink, Concern::default())

@@ -26,8 +26,6 @@ pub struct Definition {
     pub sink: Config,
     /// The keys in which an existing mirror may differ and still be this one.
     pub(super) incidental_keys: Vec<String>,
-    /// The patterns that must hide something.
-    pub(super) required_patterns: Vec<String>,
     /// The warnings about parameters of the URLs that have no effect.
     pub(super) url_findings: Vec<MirrorFinding>,
     /// Whether a table that the source could not read or capture is an error.
@@ -91,7 +89,6 @@ impl Definition {
         }
         databases.check_security("source", &source)?;
         databases.check_security("target", &sink)?;
-        let required_patterns = settings::required_patterns(&Config::new(), &source, &request.settings);
         let prefix = request.schema_prefix.as_deref().unwrap_or_default();
         if !prefix.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_')) {
             return Err(InvalidMirror::new("schema prefix", "use lowercase letters, digits and _"));
@@ -107,16 +104,7 @@ impl Definition {
         }
 
         let url_findings = ignored.take().into_iter().map(|(side, name)| without_effect(side, &name)).collect();
-        Ok(Self {
-            name,
-            databases,
-            source,
-            sink,
-            incidental_keys,
-            required_patterns,
-            url_findings,
-            is_strict: request.strict,
-        })
+        Ok(Self { name, databases, source, sink, incidental_keys, url_findings, is_strict: request.strict })
     }
 
     /// The sink's configuration as it is stored in a cluster, with the keys by which its target knows it.

@@ -87,11 +87,9 @@ fn edit_of(cx: &Context, name: &MirrorName, request: &MirrorEdit, expected: &Pre
     }
     revision::check(&members, expected)?;
 
-    let required_patterns =
-        settings::required_patterns(&source, &settings::apply(source.clone(), &of_source), &request.settings);
     let is_conditional = request.based_on.is_some() || matches!(expected, Precondition::OneOf(_));
     let patches = [(name.source(), of_source), (name.sink(), of_sink)].into();
-    Edit::new(cx, members, patches, required_patterns, is_conditional)
+    Edit::new(cx, members, patches, is_conditional)
 }
 
 /// Unlike the pause of a pipeline, this includes the source.

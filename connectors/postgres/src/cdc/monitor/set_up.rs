@@ -26,10 +26,13 @@ pub(crate) async fn examine(
         Facts { has_position: restart.position.is_some(), ..Facts::load(sql, &settings.config, filters).await? };
     doctor::try_permissions(server, sql, &settings.config, &mut facts).await?;
 
-    let masks = doctor::ineffective_masks(sql, &settings.raw, &facts, filters).await?;
+    let rules = doctor::RuleCheck::load(sql, &settings.raw).await?;
+    settings.problems.set("rules", rules.stop_tables(filters));
+
+    let masks = rules.findings(filters);
     settings.problems.set("masks", masks.iter().map(|mask| problem(mask, api::Severity::Note)).collect());
     let mut findings = [doctor::evaluate(&settings.config, &facts), masks].concat();
-    findings.extend(doctor::unmatched(sql, &settings.raw, filters, &findings).await?);
+    findings.extend(doctor::unmatched(sql, &settings.raw, &findings).await?);
     let warnings = findings.iter().filter(|finding| matches!(finding.severity, Severity::Warning | Severity::Missing));
     for finding in warnings.filter(|_| !restart.again) {
         settings.context.warn(&finding.to_string());

@@ -43,7 +43,7 @@ pub struct CaptureConfig {
     /// Tables to exclude from capture, as regular expressions that must match all of `schema.table`.
     #[config(key = "table.exclude.list", check = check_patterns, group = "Tables")]
     pub table_exclude: Option<PatternList>,
-    /// Columns to capture: regular expressions that match all of `schema.table.column`. Key columns stay in the key.
+    /// Columns to capture: regular expressions that match all of `schema.table.column`. A key column must be listed or hashed.
     #[config(key = "column.include.list", check = check_patterns, group = "Tables")]
     pub column_include: Option<PatternList>,
     /// Columns to exclude from capture, as regular expressions that must match all of `schema.table.column`.
@@ -69,6 +69,10 @@ pub struct CaptureConfig {
     /// expressions that match all of `schema.table` or `schema.table.column`. Rules that match their own names still apply.
     #[config(key = "masking.exempt.list", check = check_patterns, importance = "low", group = "Tables")]
     pub masking_exempt: Option<PatternList>,
+    /// Patterns of masks and exclusions that may match nothing, because their tables or columns do not exist yet. Write each
+    /// exactly as in its rule. Any other new rule that matches nothing is rejected.
+    #[config(key = "masking.future.list", check = check_patterns, importance = "low", group = "Tables")]
+    pub masking_future: Option<PatternList>,
     /// Tables that resume after their hashed key or a salt has changed, as entries of the form `schema.table:NUMBER`. The report
     /// of a stopped table has its entry, which confirms only that one change.
     #[config(key = "masking.rehash.list", importance = "low", group = "Tables")]

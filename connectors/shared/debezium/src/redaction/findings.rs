@@ -1,17 +1,11 @@
-//! Reports rules without an effect, and effects that the configuration does not show.
+//! Reports the effects of rules that the configuration does not show.
 
 use super::{
     rules::{Rules, qualify},
     table::{Table, live},
 };
-use crate::{
-    kinds::{COLUMN_WITHHELD, COMPUTED_COLUMN_WITHHELD, RULE_FOLLOWS_RENAME},
-    mask,
-    pattern::Patterns,
-    unmatched::qualified_forms,
-};
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
-use levada_java_compat::regex::split_list;
+use crate::kinds::{COLUMN_WITHHELD, COMPUTED_COLUMN_WITHHELD, RULE_FOLLOWS_RENAME};
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_table_sync::resync_remedy;
 
 /// The maximum number of columns that one finding names.
@@ -77,38 +71,4 @@ pub(super) fn of_table(table: &Table, rules: &Rules, connector: Option<&str>) ->
         found.push(diagnostic.with_table(name.to_string()).with_occurrence(own));
     }
     found
-}
-
-/// The key and a finding for each pattern that matches none of the qualified `columns`. `namespace` is `schema` or `database`.
-pub fn unmatched_rules(raw: &Config, namespace: &str, columns: &[String]) -> Vec<(&'static str, Diagnostic)> {
-    const INCLUDE: &str = "column.include.list";
-    let lists = ["column.exclude.list", INCLUDE].into_iter().filter_map(|key| Some((key, raw.get(key)?.as_str())));
-
-    let mut found = Vec::new();
-    for (key, patterns) in mask::families(raw).chain(lists) {
-        let kind = if key == INCLUDE { DiagnosticKind::UNMATCHED_PATTERN } else { DiagnosticKind::INEFFECTIVE_MASK };
-
-        for pattern in split_list(patterns).iter().map(|pattern| pattern.trim()).filter(|pattern| !pattern.is_empty()) {
-            let compiled = Patterns::new(&[pattern]);
-            if columns.iter().any(|column| compiled.matches(column)) {
-                continue;
-            }
-
-            let fix = correction(pattern, namespace, columns);
-            let finding = Diagnostic::note(format!("{pattern} matches no column of a captured table; {fix}"));
-            found.push((key, finding.with_kind(kind.clone()).with_occurrence(pattern)));
-        }
-    }
-    found
-}
-
-/// The fix for a pattern that matches no column. It covers every namespace, because any of them may have the values to hide.
-fn correction(pattern: &str, namespace: &str, columns: &[String]) -> String {
-    let forms = qualified_forms(pattern, columns);
-
-    if (1..=MAX_NAMES).contains(&forms.len()) {
-        format!("it lacks the {namespace}, so write {}", forms.join(","))
-    } else {
-        format!("a pattern must match all of {namespace}.table.column")
-    }
 }

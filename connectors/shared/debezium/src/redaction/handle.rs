@@ -5,6 +5,7 @@ use super::{
     column::{Column, SeenColumn},
     findings,
     keys::{KeyGuard, ReviewedColumn},
+    passed::PassedPatterns,
     rules::{Level, QualifiedName, Rules, qualify},
     succession::{Fate, would_expose},
     table::{ColumnChanges, Name, SeenTable, Table, layout_of, live},
@@ -45,13 +46,20 @@ pub struct Redaction {
     tables: Arc<Mutex<Tables>>,
     /// It is locked after `tables`, if both are.
     keys: Arc<Mutex<KeyGuard>>,
+    passed: Arc<Mutex<PassedPatterns>>,
     /// The connector's name, for remedies.
     connector: Option<String>,
 }
 
 impl Redaction {
     pub(crate) fn new(rules: Rules) -> Self {
-        Self { rules: Arc::new(rules), tables: Arc::default(), keys: Arc::default(), connector: None }
+        Self {
+            rules: Arc::new(rules),
+            tables: Arc::default(),
+            keys: Arc::default(),
+            passed: Arc::default(),
+            connector: None,
+        }
     }
 
     pub(crate) fn with_masks(self, raw: &Config) -> Self {
@@ -72,11 +80,15 @@ impl Redaction {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn passed(&self) -> MutexGuard<'_, PassedPatterns> {
+        self.passed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn change<T: Default>(&self, change: impl FnOnce(&mut Tables, &Rules) -> T) -> T {
         if self.has_rules() { change(&mut self.tables(), &self.rules) } else { T::default() }
     }
 
-    /// Whether the configuration has any mask or exclude list. Without one, nothing is tracked or stored.
+    /// Whether the configuration has any mask, exclude list or list of columns. Without one, nothing is tracked or stored.
     pub fn has_rules(&self) -> bool {
         self.hides_columns() || self.rules.hides_tables()
     }
@@ -99,6 +111,7 @@ impl Redaction {
             }
         }
         self.keys().load(prefix, offsets, &tables, self.hides_columns());
+        *self.passed() = PassedPatterns::load(prefix, offsets);
         if !self.has_rules() {
             // The state would go stale, so its offsets are emptied.
             tables.changed = std::mem::take(&mut tables.by_id).into_keys().collect();
@@ -117,6 +130,7 @@ impl Redaction {
             }
         }
         offsets.extend(self.keys().take_unstored(prefix));
+        offsets.extend(self.passed().take_unstored(prefix));
         offsets
     }
 
@@ -154,18 +168,33 @@ impl Redaction {
     }
 
     /// The names under which rules have matched the columns of captured tables. A pattern for one of them has an effect.
-    pub fn matched_columns(&self) -> Vec<String> {
+    pub(crate) fn matched_columns(&self) -> Vec<String> {
         let tables = self.tables();
         let captured = tables.by_id.values().filter(|table| !table.is_gone && self.rules.selects(table.name.parts()));
         captured.flat_map(|table| live(&table.columns)).flat_map(Column::origins).cloned().collect()
     }
 
     /// The namespaces and names under which tables are excluded.
-    pub fn matched_tables(&self) -> Vec<(String, String)> {
+    pub(crate) fn matched_tables(&self) -> Vec<(String, String)> {
         let tables = self.tables();
         let names =
             tables.by_id.values().filter(|table| !table.is_gone).filter_map(|table| table.exclusion(&self.rules));
         names.map(Name::to_parts).collect()
+    }
+
+    /// Whether the lists select this name, whatever has happened to its table.
+    pub(crate) fn chooses(&self, table: QualifiedName<'_>) -> bool {
+        self.rules.selects(table)
+    }
+
+    /// Whether a task has found a pattern to be effective, or has run with it before patterns were checked.
+    pub(crate) fn has_passed(&self, pattern: &str) -> bool {
+        self.passed().contains(pattern)
+    }
+
+    /// Takes all patterns that have `passed`, and the qualified names of the tables that are `stopped` because of the others.
+    pub(crate) fn conclude_check<'a>(&self, passed: impl Iterator<Item = &'a str>, stopped: BTreeSet<String>) {
+        self.passed().replace(passed, stopped, self.has_rules());
     }
 
     /// Whether an exclusion applies to the table that was last seen with this name.
@@ -247,7 +276,7 @@ impl Redaction {
             let tables = self.tables();
             let known = tables.by_id.get(&seen.id).into_iter().flat_map(|known| live(&known.columns));
             let treated: Vec<_> = known
-                .filter(|column| column.is_protected())
+                .filter(|column| column.is_protected() || key.contains(&column.seen.name))
                 .map(|it| (it.seen.name.as_str(), it.treatment(&qualify(table, &it.seen.name), &self.rules)))
                 .collect();
 
@@ -260,9 +289,19 @@ impl Redaction {
         }
     }
 
-    /// Whether a review has stopped a table. It stays stopped until the task starts again.
+    /// Reviews a captured table of a catalog without ids, for a caller that makes no plan for it.
+    pub fn review_listed(&self, seen: &SeenTable) {
+        let table = (seen.namespace.as_str(), seen.name.as_str());
+        let Some(key) = self.keys().event_key(seen) else { return };
+
+        let treatments = self.treatments(table, &seen.columns);
+        let columns: Vec<_> = seen.columns.iter().map(|column| column.name.as_str()).zip(&treatments).collect();
+        self.review(table, &columns, &key.iter().map(String::as_str).collect::<Vec<_>>());
+    }
+
+    /// Whether a review or a check of the patterns has stopped a table. It stays stopped until the task starts again.
     pub fn is_stopped(&self, table: QualifiedName<'_>) -> bool {
-        self.keys().is_stopped(table)
+        self.keys().is_stopped(table) || self.passed().is_stopped(table)
     }
 
     /// Makes reviews stop no table, for a caller that sends no rows and lets the user correct the rules.
@@ -273,6 +312,11 @@ impl Redaction {
     /// The key and the error for each rule that reviews have found on a key column, and that is no hash.
     pub fn rejected_rules(&self) -> Vec<(&'static str, Diagnostic)> {
         self.keys().rejections().take(MAX_DIAGNOSTICS).collect()
+    }
+
+    /// A finding for each key column that reviews have found missing from `column.include.list`, and without a hash.
+    pub fn unlisted_keys(&self) -> Vec<Diagnostic> {
+        self.keys().unlisted_keys().take(MAX_DIAGNOSTICS).collect()
     }
 }
 

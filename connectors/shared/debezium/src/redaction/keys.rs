@@ -92,6 +92,10 @@ enum Stop {
         column: String,
         family: &'static str,
     },
+    /// `column.include.list` omits a key column that has no hash.
+    UnlistedKey {
+        column: String,
+    },
     /// A key column may have the values of a hidden column.
     SuspectedKey {
         column: String,
@@ -112,7 +116,8 @@ impl Stop {
             return Some(match (treatment.omission, &treatment.mask) {
                 (Some(Omission::Suspected), _) => Self::SuspectedKey { column },
                 (None, Some(mask)) => Self::RuleOnKey { column, family: mask.family() },
-                _ => Self::RuleOnKey { column, family: "column.exclude.list" },
+                (None, None) => Self::UnlistedKey { column },
+                (Some(Omission::Excluded), _) => Self::RuleOnKey { column, family: "column.exclude.list" },
             });
         }
 
@@ -128,6 +133,10 @@ impl Stop {
                 "column {table}.{column} is in the key of every record, and only a hash hides a key and keeps its rows \
                  distinct; take the column out of its rule and add it to {HASH}, with a secret in place of SALT, or choose \
                  another key with message.key.columns"
+            ),
+            Self::UnlistedKey { column } => format!(
+                "column.include.list omits column {table}.{column}, which is in the key of every record; add the column to that \
+                 list, or hide it with {HASH}, with a secret in place of SALT, or choose another key with message.key.columns"
             ),
             Self::SuspectedKey { column } => format!(
                 "its key column {table}.{column} may have the values of a masked or excluded column; add it to {HASH}, with a \
@@ -331,6 +340,16 @@ impl KeyGuard {
         self.stopped().filter_map(|(sent, stop)| {
             let Stop::RuleOnKey { family, .. } = stop else { return None };
             Some((*family, Diagnostic::note(stop.describe(&sent.name)).with_table(sent.name.to_string())))
+        })
+    }
+
+    /// The findings about an include list that has stopped tables. They reject only a save that changes the list.
+    pub(super) fn unlisted_keys(&self) -> impl Iterator<Item = Diagnostic> {
+        self.stopped().filter(|(_, stop)| matches!(stop, Stop::UnlistedKey { .. })).map(|(sent, stop)| {
+            Diagnostic::note(stop.describe(&sent.name))
+                .with_kind(DiagnosticKind::INEFFECTIVE_MASK)
+                .with_key("column.include.list")
+                .with_table(sent.name.to_string())
         })
     }
 

@@ -4,7 +4,8 @@
 //! and the present rules are applied to that name too. A rule thus stays with its column until the user changes the rule. The same
 //! holds for the exclusion of a table.
 //!
-//! A table whose key cannot be sent is *stopped*: it is not captured until the user acts.
+//! A table whose key cannot be sent is *stopped*: it is not captured until the user acts. So is one for which a new rule that
+//! matches nothing may be meant.
 //!
 //! PostgreSQL supplies OIDs and column numbers from its catalog. MySQL has neither, and supplies the statements of its binlog.
 
@@ -13,6 +14,7 @@ mod column;
 mod findings;
 mod handle;
 mod keys;
+mod passed;
 mod rules;
 mod succession;
 mod table;
@@ -22,7 +24,6 @@ mod tests;
 mod treatment;
 
 pub use column::SeenColumn;
-pub use findings::unmatched_rules;
 pub(crate) use handle::RETAINED;
 pub use handle::{Redaction, is_redaction};
 pub use rules::QualifiedName;

@@ -35,7 +35,7 @@ pub(super) fn qualify((namespace, table): QualifiedName<'_>, column: &str) -> St
 
 impl Rules {
     pub(super) fn hides_columns(&self) -> bool {
-        self.columns.has_exclusions() || !self.masks.is_empty()
+        !self.columns.is_all() || !self.masks.is_empty()
     }
 
     pub(super) fn hides_tables(&self) -> bool {

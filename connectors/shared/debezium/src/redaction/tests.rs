@@ -382,7 +382,9 @@ fn captures(keys: &[(&str, &str)], offsets: &mut Offsets) -> bool {
 fn only_a_hash_hides_a_key() {
     for (keys, expected) in [
         (&[(HASH, "s.t.id")][..], true),
-        (&[("column.include.list", "s.t.email")], true),
+        (&[("column.include.list", "s.t.id")], true),
+        (&[("column.include.list", "s.t.email"), (HASH, "s.t.id")], true),
+        (&[("column.include.list", "s.t.email")], false),
         (&[(MASK.0, "s.t.id"), ("preset", "mirror")], true),
         (&[(MASK.0, "s.t.id"), ("message.key.columns", "s.t:email")], true),
         (&[(MASK.0, "s.t.id")], false),

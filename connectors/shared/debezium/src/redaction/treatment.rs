@@ -46,12 +46,12 @@ impl Treatment {
 
     /// Whether no key, offset or report may have its values.
     pub fn is_hidden(&self) -> bool {
-        self.omission.is_some() || self.mask.is_some()
+        !self.is_intact()
     }
 
-    /// Whether a key may have the column: in clear, or as a hash, which keeps rows distinct.
+    /// Whether a key may have the column: in clear like its row, or as a hash, which keeps rows distinct.
     pub fn fits_key(&self) -> bool {
-        self.omission.is_none() && self.mask.as_ref().is_none_or(Mask::is_hash)
+        self.omission.is_none() && self.mask.as_ref().map_or(self.is_sent, Mask::is_hash)
     }
 
     /// A value that changes with the column's mask, and with what that mask does to the column's type.

@@ -6,7 +6,7 @@ use super::{
     database::{DriverResult, SinkError},
     event::{self, Change, Placeholder, is_placeholder, unsent},
     field_selection::{FieldSelection, Source, wanted},
-    mirror::Mirroring,
+    mirror::{Mirroring, Store, find_kept_exclusions},
     naming::TableName,
     plan::{Plan, TableDescription, table_name},
     plan_cache::PlanCache,
@@ -121,7 +121,11 @@ pub trait Verify: Preview + Mirroring {
 pub(super) fn open<D: Verify>(dialect: Dialect, config: &Config) -> Result<Box<dyn TargetCheck>> {
     let convert = |error: D::Error| error.into_connector_error(dialect.key_names());
     let database = D::new(dialect, config).map_err(convert)?;
+    let name = config.get("name").filter(|_| database.settings().mirror.is_some());
+    let store = name.map(|name| Store::new(database.settings(), name)).transpose()?;
+
     let projector = Projector {
+        store,
         connection: RecentSession::default(),
         reader: RecentSession::default(),
         dialer: database.dialer(Arc::new(Problems::new(drop))).map_err(convert)?,
@@ -176,8 +180,11 @@ struct Projector<D: Verify> {
     tables: HashMap<String, Described<D::Table>>,
     /// Under `preset=mirror`, the latest route of each topic, which its tombstones take.
     routes: HashMap<Arc<str>, Route>,
-    /// Under `preset=mirror`, the source of each table. The first record is one of a scan, so it has the present definition.
-    sources: HashMap<String, Translation>,
+    /// Under `preset=mirror`, the topic and the source of each table. The first record is one of a scan, so it has the present
+    /// definition.
+    sources: HashMap<String, (Arc<str>, Translation)>,
+    /// Under `preset=mirror`, the sink's state.
+    store: Option<Store>,
     /// For each mapped table, the layout of the one that was mapped next. A verification scans them in that order.
     successors: HashMap<String, Option<Arc<Layout>>>,
     last_mapped: Option<String>,
@@ -473,7 +480,7 @@ impl<D: Verify> Projector<D> {
             let settings = self.database.settings();
             if let Some(schema) = record.value_schema.as_ref().filter(|_| settings.mirror.is_some()) {
                 let source = Translation::of(settings, &record.topic, event::row_schema(schema)).map_err(Mismatch)?;
-                self.sources.extend(source.map(|source| (label.clone(), source)));
+                self.sources.extend(source.map(|source| (label.clone(), (Arc::clone(&record.topic), source))));
             }
         }
         let connection = &*self.connection.keep(connection);
@@ -542,11 +549,18 @@ impl<D: Verify> Projector<D> {
             return Err(ConnectorError::fatal("the target table was created or altered during the run").into());
         }
 
-        match (self.sources.get(label), known) {
-            (Some(source), Some(table)) => catalog_check::compare(&self.database, connection, source, &**table).await,
-            (Some(_), None) => Ok(vec![CatalogFinding::MissingTable]),
-            (None, _) => Ok(Vec::new()),
+        let Some((topic, source)) = self.sources.get(label) else { return Ok(Vec::new()) };
+        let Some(table) = known else { return Ok(vec![CatalogFinding::MissingTable]) };
+
+        // No comparison covers such a column, and no repair could correct it.
+        if let Some(store) = &self.store
+            && let Some(report) =
+                find_kept_exclusions::<D>(connection, store, topic, &source.description, table).await?
+        {
+            return Err(ConnectorError::config(report.to_string()).into());
         }
+
+        catalog_check::compare(&self.database, connection, source, &**table).await
     }
 
     async fn scan(

@@ -29,6 +29,10 @@ pub struct Description {
     /// The numbers of the columns that the catalog has dropped. A column that is only no longer captured is not here.
     #[serde(skip_serializing_if = "is_default")]
     pub dropped: Vec<i32>,
+    /// The numbers of the columns that a rule keeps out of the events. They change without a new version, so that a sink can
+    /// distinguish a column that it has just lost from one that an earlier release has excluded.
+    #[serde(skip_serializing_if = "is_default")]
+    pub excluded: Vec<i32>,
     /// The kind of its database. Earlier releases omit this and the declared types, and mark unavailable values by placeholders.
     #[serde(skip_serializing_if = "is_default")]
     pub family: Option<Family>,

@@ -9,7 +9,7 @@ pub struct Changes<'a> {
     pub matched: Vec<(&'a ColumnDescription, &'a ColumnDescription)>,
     /// The new columns. One may have the name of a dropped, omitted or renamed column.
     pub added: Vec<&'a ColumnDescription>,
-    /// The stored columns that the source's catalog has dropped.
+    /// The stored columns that the source's catalog has dropped, or that are newly excluded.
     pub dropped: Vec<&'a ColumnDescription>,
     /// The stored columns that events no longer contain for another reason. A sink keeps them.
     pub omitted: Vec<&'a ColumnDescription>,
@@ -20,7 +20,7 @@ pub struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
-    /// Compares two descriptions. Their versions are ignored: a caller alters a table only for a higher one.
+    /// Compares two descriptions. The order of their versions is ignored: a caller alters a table only for a higher one.
     pub fn between(stored: &'a Description, new: &'a Description) -> Self {
         let mut changes =
             Self { table_renamed: (&stored.schema, &stored.name) != (&new.schema, &new.name), ..Self::default() };
@@ -30,9 +30,13 @@ impl<'a> Changes<'a> {
                 None => changes.added.push(column),
             }
         }
-        (changes.dropped, changes.omitted) = (stored.columns.iter())
-            .filter(|old| counterpart(new, stored, old).is_none())
-            .partition(|old| stored.id == new.id && new.dropped.contains(&old.number));
+        let is_newly_excluded = |number: &i32| {
+            stored.version != new.version && new.excluded.contains(number) && !stored.excluded.contains(number)
+        };
+        (changes.dropped, changes.omitted) =
+            (stored.columns.iter()).filter(|old| counterpart(new, stored, old).is_none()).partition(|old| {
+                stored.id == new.id && (new.dropped.contains(&old.number) || is_newly_excluded(&old.number))
+            });
         let is_in_new_key = |number: &i32| {
             changes.matched.iter().any(|(old, column)| old.number == *number && new.key.contains(&column.number))
         };

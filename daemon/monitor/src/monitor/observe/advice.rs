@@ -2,7 +2,7 @@
 //!
 //! Only a connector's owner contacts its servers, and it shares the warnings through the status topic.
 
-use super::pipeline_checks::{advice, store_warnings};
+use super::pipeline_checks::store_warnings;
 use crate::{
     monitor::{job::Job, observation::WorkerObservation, state::Monitor},
     pipeline::Profile,
@@ -89,7 +89,7 @@ impl Advice {
             return;
         }
 
-        if let Ok(warnings) = advice(monitor, &profile.stored).await {
+        if let Ok(warnings) = monitor.herder.advice(&profile.stored).await {
             store_warnings(monitor, profile, warnings).await;
         }
 

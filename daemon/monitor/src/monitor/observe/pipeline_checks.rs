@@ -7,17 +7,11 @@ use crate::{
     pipeline::{self, End, Profile},
 };
 use levada_connect::{
-    herder::{HerderError, View},
-    plugin::Lifetime,
+    herder::View,
     store::{TopicConflict, TopicUse},
-    validate,
-    worker::VALIDATION_LABEL,
 };
-use levada_connector_api::{Config, ConnectorKind, Diagnostic, DiagnosticKind, Severity};
-use levada_env::{
-    crash::ThreadLabel,
-    time::{self, Duration},
-};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Severity};
+use levada_env::time::{self, Duration};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// How long a request that stores a configuration waits for the connector's advice.
@@ -56,40 +50,12 @@ async fn conflict(monitor: &Monitor, TopicUse { sink, topic, users }: TopicUse) 
     pipeline::topic_conflict(&profiles.topology(), &sink, &topic, |profile| profiles.is_current(profile))
 }
 
-/// Runs a connector's advice, which may contact its servers.
-pub(crate) async fn advice(monitor: &Monitor, stored: &Config) -> Result<Vec<Diagnostic>, HerderError> {
-    let plugin = monitor
-        .view()
-        .registry()
-        .placed(stored, Lifetime::Request)
-        .map_err(|error| HerderError::BadRequest(error.to_string()))?;
-    let (options, mut stored) = (Arc::clone(&monitor.herder.options), stored.clone());
-    stored.extend(monitor.herder.redaction_state(&stored).await.unwrap_or_default());
-
-    // A sink compares its target with the cluster, as its tasks would.
-    if plugin.info.kind == ConnectorKind::Sink && plugin.is_own() {
-        options.cluster.add_to(&mut stored);
-    }
-
-    let advise = move || {
-        let _label = ThreadLabel::new(VALIDATION_LABEL);
-        Ok(validate::advice(&plugin, &options.policy.presets(), &options.providers, &stored))
-    };
-    monitor
-        .herder
-        .worker
-        .calls()
-        .call("validate", advise)
-        .await
-        .map_err(|failure| HerderError::Plugin(failure.text().to_owned()))
-}
-
 /// Examines a valid configuration before its tasks can change anything on its servers. No result rejects it.
 pub(crate) async fn examine(monitor: &Monitor, stored: &Config) -> Option<End> {
     let profile = monitor.profiles.build(stored, true).await?;
     let mut warnings = Vec::new();
     if profile.declaration.monitors_advice
-        && let Ok(Ok(found)) = time::timeout(ADVICE_TIMEOUT, advice(monitor, stored)).await
+        && let Ok(Ok(found)) = time::timeout(ADVICE_TIMEOUT, monitor.herder.advice(stored)).await
     {
         warnings = found;
     }

@@ -44,7 +44,8 @@ pub(crate) struct OwnConfig {
     /// by which a source with the same preset updates and deletes its rows. `json` does the same, but only appends.
     #[config(key = "preset", default = "none", group = "Levada")]
     pub preset: Preset,
-    /// With `preset=mirror`, whether a column that the source has dropped is dropped from a table that the sink created.
+    /// With `preset=mirror`, whether a column that the source has dropped or newly excludes is dropped from a table that the
+    /// sink created.
     #[config(key = "mirror.drop.columns", default = "true", importance = "low", group = "Levada")]
     pub drop_columns: bool,
     /// With `preset=mirror`, whether the sink takes over a table with rows that it did not write. A reload or a

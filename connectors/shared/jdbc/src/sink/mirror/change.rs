@@ -6,6 +6,7 @@ use super::{
     column_type::Candidates,
     ddl::{self, Actual, Alteration, Definition, OtherKey, Plan, Rules, Step, Tracked, Wanted},
     driver::Mirroring,
+    exclusions,
     indexes::{self, StoredIndexes},
     position::Positions,
     size::BulkWork,
@@ -428,6 +429,11 @@ impl<D: Mirroring> Change<'_, D> {
                 plan.spared.join(", ")
             );
             self.notice = Some(Diagnostic::note(text).with_kind(COLUMNS_KEPT));
+        }
+        if side == Side::Target {
+            let result = &plan.result.description;
+            let report = exclusions::report(self.backend(), result, &ddl::kept_exclusions(result, result));
+            self.notice = report.or(self.notice.take());
         }
         *self.state.side(side) = Some(plan.result.clone());
         if self.state != before {

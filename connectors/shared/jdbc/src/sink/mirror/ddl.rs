@@ -235,6 +235,13 @@ pub(super) fn only_generated_in_target(stored: Option<&Tracked>, actual: &Actual
     names.filter(|name| actual.columns.iter().any(|own| own.generated && own.name == **name)).cloned().collect()
 }
 
+/// The columns that a sink has written and `stored`, and whose values the `source` now excludes.
+pub(super) fn kept_exclusions<'a>(stored: &'a Description, source: &Description) -> Vec<&'a str> {
+    let kept =
+        stored.columns.iter().filter(|column| stored.id == source.id && source.excluded.contains(&column.number));
+    kept.map(|column| column.name.as_str()).collect()
+}
+
 /// Whether a column has the type of an `older` one, or only more labels or characters.
 fn takes_values(now: &ColumnDescription, older: &ColumnDescription) -> bool {
     let is_wider = |(now, older): (&DeclaredType, &DeclaredType)| {

@@ -12,6 +12,7 @@ mod change;
 mod column_type;
 mod ddl;
 mod driver;
+mod exclusions;
 mod indexes;
 mod position;
 mod refill;
@@ -24,6 +25,7 @@ mod transaction;
 
 pub use ddl::{Actual, ActualColumn, Alteration, Definition};
 pub use driver::{Mirroring, blocking_views};
+pub(super) use exclusions::find_kept_exclusions;
 pub(super) use indexes::Indexer;
 pub use levada_table_sync::target::follower::{TableError, TableErrorKind};
 pub(super) use position::Positions;

@@ -65,6 +65,21 @@ fn drops_a_column_only_from_its_own_table_and_only_if_allowed() {
 }
 
 #[test]
+fn drops_only_a_newly_excluded_column_and_names_the_others() {
+    let stored = created(table(1, &[(2, "a", "int")]));
+    let excluding = |version| Description { excluded: vec![2], ..table(version, &[]) };
+
+    let dropped = follow(&stored, &excluding(2), STREAM).unwrap();
+    assert_eq!(names_at_end(&stored, &dropped), ["id"]);
+    assert_eq!(steps(&follow(&dropped.result, &stored.description, STREAM).unwrap()), [], "a replay adds nothing");
+
+    // An earlier release has kept the column, so the source's version is the stored one.
+    let kept = follow(&stored, &excluding(1), STREAM).unwrap().result;
+    let migrated = follow(&kept, &excluding(2), STREAM).unwrap();
+    assert_eq!(ddl::kept_exclusions(&migrated.result.description, &excluding(2)), ["a"]);
+}
+
+#[test]
 fn a_kept_column_gives_its_name_to_a_new_one() {
     let stored = created(table(1, &[(2, "a", "int")]));
     let new = Description { dropped: vec![2], ..table(2, &[(3, "a", "text")]) };

@@ -143,7 +143,8 @@ impl<'a> Follower<'a> {
 /// higher column number than ever before comes from a source that has started again.
 pub fn is_replay(stored: &Description, new: &Description) -> bool {
     let highest = |description: &Description| {
-        description.columns.iter().map(|column| column.number).chain(description.dropped.iter().copied()).max()
+        let absent = description.dropped.iter().chain(&description.excluded).copied();
+        description.columns.iter().map(|column| column.number).chain(absent).max()
     };
     new.version < stored.version && (new.id != stored.id || highest(new) <= highest(stored))
 }
