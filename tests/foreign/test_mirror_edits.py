@@ -52,6 +52,23 @@ def test_an_edit_reveals_nothing_unannounced(shop):
     assert piped.returncode == 2 and "pass --yes" in piped.stderr
 
 
+def test_an_excluded_column_that_stays_is_reported_until_it_is_dropped(shop):
+    def remedies():
+        found = shop.rest.get(f"/v1/connectors/{shop.name}-sink/health").body["findings"]
+        return [one["diagnostic"]["remedies"][0] for one in found if one["diagnostic"]["kind"]["name"] == "excluded_column_kept"]
+
+    shop.mirror("sqlite:copy.db", "--sink-set", "mirror.drop.columns=false", "--wait")
+    edit(shop, "--exclude-column-regex", "public.orders.item")
+    until(shop, remedies)
+
+    drop = 'ALTER TABLE "orders" DROP COLUMN "item";'
+    assert drop in str(remedies())
+    assert drop in shop.levada("verify", shop.name, code=4)
+
+    shop.sqlite(drop)
+    shop.levada("verify", shop.name)
+
+
 @pytest.mark.slow
 def test_an_edit_checks_addresses_and_unpublishes_what_it_leaves_out(shop):
     shop.mirror("sqlite:copy.db", "--wait")

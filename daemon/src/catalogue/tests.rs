@@ -1,7 +1,7 @@
 //! The joined catalogue has each name once, still has the released kinds, and matches the manual.
 
 use levada_connect::catalogue;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Impact, Instead, KindSpec, KindTable};
+use levada_connector_api::{Impact, Instead, KindSpec, KindTable};
 use std::collections::BTreeSet;
 
 fn tables() -> &'static [&'static KindTable] {
@@ -62,7 +62,7 @@ fn the_paragraph_of_a_kind_names_the_command_that_it_awaits() {
 #[cfg(all(feature = "http", feature = "iceberg", feature = "mysql", feature = "postgres", feature = "s3"))]
 mod complete {
     use super::*;
-    use levada_connector_api::Ends;
+    use levada_connector_api::{Diagnostic, DiagnosticKind, Ends};
     use levada_rest::v1::Problem;
     use std::{fs, path::Path};
 
