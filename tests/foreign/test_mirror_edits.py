@@ -63,7 +63,7 @@ def test_an_excluded_column_that_stays_is_reported_until_it_is_dropped(shop):
 
     drop = 'ALTER TABLE "orders" DROP COLUMN "item";'
     assert drop in str(remedies())
-    assert drop in shop.levada("verify", shop.name, code=4)
+    assert drop in shop.levada("verify", shop.name, code=1)
 
     shop.sqlite(drop)
     shop.levada("verify", shop.name)

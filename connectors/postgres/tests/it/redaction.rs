@@ -228,3 +228,19 @@ fn a_snapshot_of_a_parent_omits_the_children_that_have_rules() {
     expect(&mut run, &[json!({"id": 1, "note": null}), json!({"id": 3, "email": "***"})]);
     run.stop();
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn an_unchecked_rule_that_matches_nothing_stops_its_table() {
+    let server = Server::start();
+    server.sql("CREATE TABLE people (id int PRIMARY KEY, email text, tax text); CREATE TABLE t (id int PRIMARY KEY)");
+    server.sql(&(insert("people", 1) + "INSERT INTO t VALUES (2)"));
+
+    let mut run = server.source(&[("column.exclude.list", "public.people.emial")], &Offsets::default());
+    expect(&mut run, &[json!({"id": 2})]);
+    server.sql(&(insert("people", 3) + "INSERT INTO t VALUES (4)"));
+    expect(&mut run, &[json!({"id": 4})]);
+
+    expect_problem(&mut run, "table public.people is stopped");
+    run.stop();
+}
