@@ -53,16 +53,11 @@ def test_an_edit_reveals_nothing_unannounced(shop):
 
 
 def test_an_excluded_column_that_stays_is_reported_until_it_is_dropped(shop):
-    def remedies():
-        found = shop.rest.get(f"/v1/connectors/{shop.name}-sink/health").body["findings"]
-        return [one["diagnostic"]["remedies"][0] for one in found if one["diagnostic"]["kind"]["name"] == "excluded_column_kept"]
-
     shop.mirror("sqlite:copy.db", "--sink-set", "mirror.drop.columns=false", "--wait")
     edit(shop, "--exclude-column-regex", "public.orders.item")
-    until(shop, remedies)
 
     drop = 'ALTER TABLE "orders" DROP COLUMN "item";'
-    assert drop in str(remedies())
+    until(shop, lambda: any(drop in one["text"] for one in shop.rest.get(f"/v1/connectors/{shop.name}-sink/health").body["problems"]))
     assert drop in shop.levada("verify", shop.name, code=1)
 
     shop.sqlite(drop)

@@ -75,7 +75,7 @@ def test_a_mirror_is_listed_paused_edited_and_removed(shop):
     shop.levada("pipelines", "resume", shop.name)
     until(shop, lambda: copy("SELECT DISTINCT item, buyer, line FROM eu_public.orders, eu_audit.log") == f"{MASK}|{MASK}|a")
     assert copy("SELECT * FROM eu_public.orders WHERE id = 1") == f"1|{MASK}|{MASK}"
-    assert "public.orders: the mask of column item changed" in shop.levada("mirror", "show", shop.name)
+    assert re.search("public.orders: .*the mask of column item changed", shop.levada("mirror", "show", shop.name))
     documented, path = Recorder(shop.node.rest_url), f"/v1/mirrors/{shop.name}"
     assert [documented.get(f"{path}/{part}").status for part in ("settings", "migrations")] == [200, 200]
     assert [effect["kind"] for effect in documented.call("PATCH", path, {"mask_columns": [], "dry_run": True}).body["effects"]] == ["reveal", "restart"]

@@ -22,6 +22,8 @@ const COLUMNS: &str = "SELECT json_agg(json_build_object('number', a.attnum, 'na
 const COLUMN_NAMES: &str = "SELECT json_agg(json_build_object('name', a.attname)) FROM pg_attribute a \
     WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped";
 
+const IS_TABLE: &str = "c.relkind IN ('r', 'p')";
+
 /// An array of the tables that the one with this `oid` is a partition or a child of, at any level.
 fn ancestors(oid: &str) -> String {
     format!(
@@ -61,7 +63,7 @@ pub(crate) async fn observe_names(sql: &Sql, filters: &Filters, only: Option<u32
             )
         },
     );
-    let mut tables = read_names(sql, columns, &condition).await?;
+    let mut tables = read_names(sql, columns, &format!("{IS_TABLE} AND {condition}")).await?;
     tables.sort_by_key(|table| (table.ancestors.len(), table.id));
     redaction.observe(&tables, only.map(u64::from));
 
@@ -72,9 +74,10 @@ pub(crate) async fn observe_names(sql: &Sql, filters: &Filters, only: Option<u32
     Ok(())
 }
 
-/// The names of all tables and of their columns.
+/// The names of all tables and of their columns. A foreign table has none here: it is never captured, but can be excluded as
+/// the child of a captured table.
 pub(crate) async fn all_names(sql: &Sql) -> Result<Vec<SeenTable>> {
-    read_names(sql, COLUMN_NAMES, "true").await
+    read_names(sql, &format!("{COLUMN_NAMES} AND {IS_TABLE}"), &format!("({IS_TABLE} OR c.relkind = 'f')")).await
 }
 
 /// The tables `c` that meet a condition, each with the result of the query for its `columns`.
@@ -83,7 +86,7 @@ async fn read_names(sql: &Sql, columns: &str, condition: &str) -> Result<Vec<See
         "SET LOCAL jit = off; SELECT json_build_object('id', c.oid::int8, 'namespace', n.nspname, 'name', c.relname, \
          'is_partition', c.relispartition, 'ancestors', {}::int8[], 'columns', coalesce(({columns}), '[]'), \
          'key', {EVENT_KEY}) \
-         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p') AND {condition} \
+         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE {condition} \
          AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'",
         ancestors("c.oid")
     );
