@@ -56,7 +56,7 @@ def test_an_excluded_column_that_stays_is_reported_until_it_is_dropped(shop):
     shop.mirror("sqlite:copy.db", "--sink-set", "mirror.drop.columns=false", "--wait")
     edit(shop, "--exclude-column-regex", "public.orders.item")
 
-    drop = 'ALTER TABLE "orders" DROP COLUMN "item";'
+    drop = "ALTER TABLE `orders` DROP COLUMN `item`;"
     until(shop, lambda: any(drop in one["text"] for one in shop.rest.get(f"/v1/connectors/{shop.name}-sink/health").body["problems"]))
     assert drop in shop.levada("verify", shop.name, code=1)
 
