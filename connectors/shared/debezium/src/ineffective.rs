@@ -272,8 +272,10 @@ mod tests {
         let entries = keys.iter().chain(&[("topic.prefix", "p")]);
         let raw: Config = entries.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
 
+        let excluded = raw.get("schema.exclude.list").map(|list| patterns_of(list));
+        let schemas = Choice::new(None, excluded.as_deref());
         let is_system = |namespace: &str, _: &str| namespace == "sys";
-        let filters = Filters::new(&CaptureConfig::parse(&raw).unwrap(), Choice::default(), is_system);
+        let filters = Filters::new(&CaptureConfig::parse(&raw).unwrap(), schemas, is_system);
         (RulePatterns::new(&raw, "schema"), filters.with_masks(&raw))
     }
 
