@@ -97,6 +97,7 @@ def test_each_edit_does_what_it_has_said(shop):
 
     said = shop.levada("mirror", "edit", shop.name, "--yes", *(f"--remove-rule={rule}" for rule in rules.values()))
     assert "values of card in clear" in said and "replaces its earlier copy" in said
+    until(shop, lambda: ("card",) in shop.sqlite("SELECT name FROM pragma_table_info('orders')"))
     query = "SELECT DISTINCT line, card FROM audit_log, orders, empty WHERE orders.id = 4 AND empty.id = 2"
     until(shop, lambda: shop.sqlite(query) == [("a", "5500")] and status(shop)["health"] == "HEALTHY")
 
