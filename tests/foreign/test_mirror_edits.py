@@ -24,7 +24,7 @@ def published(shop):
 
 def test_an_edit_reveals_nothing_unannounced(shop):
     shop.sql("ALTER TABLE orders ADD upper text GENERATED ALWAYS AS (upper(item)) STORED")
-    ahead = ["--source-set", "column.exclude.list=public.orders.later"]
+    ahead = ["--source-set", "column.exclude.list=public.orders.later", "--source-set", "masking.future.list=public.orders.later,public.orders.future"]
     shop.mirror("sqlite:copy.db", "--mask-column-regex", "public.orders.item", "--exclude-tables", "audit.log", *ahead, "--wait")
     shop.sql("ALTER TABLE orders RENAME item TO drink; ALTER TABLE audit.log RENAME TO journal")
     said = edit(shop, "--remove-rule", "public.orders.item", code=2)
@@ -50,6 +50,18 @@ def test_an_edit_reveals_nothing_unannounced(shop):
     for end in ends:
         os.close(end)
     assert piped.returncode == 2 and "pass --yes" in piped.stderr
+
+
+def test_an_excluded_column_that_stays_is_reported_until_it_is_dropped(shop):
+    shop.mirror("sqlite:copy.db", "--sink-set", "mirror.drop.columns=false", "--wait")
+    edit(shop, "--exclude-column-regex", "public.orders.item")
+
+    drop = "ALTER TABLE `orders` DROP COLUMN `item`;"
+    until(shop, lambda: any(drop in one["text"] for one in shop.rest.get(f"/v1/connectors/{shop.name}-sink/health").body["problems"]))
+    assert drop in shop.levada("verify", shop.name, code=1)
+
+    shop.sqlite(drop)
+    shop.levada("verify", shop.name)
 
 
 @pytest.mark.slow
