@@ -124,7 +124,7 @@ test-long-api: ## the public crates against the latest release
 test-long-seeds: test-rust ## the default Rust tests with random seeds
 
 IGNORED = scripts/rust-tests.sh workspace --profile long --run-ignored only
-test-long-rust: ## the Rust tests that write gigabytes, search for seeds, or repeat a suite on PostgreSQL 18
+test-long-rust: ## the Rust tests that write gigabytes, search for seeds, or repeat a suite on PostgreSQL 18 and 19
 	@scripts/setup-test-tools.sh mysql
 	$(IGNORED) -E '$(LONG_RUST)' $(ARGS)
 

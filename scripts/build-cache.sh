@@ -10,7 +10,7 @@ CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/levada/third-party
 # What the suites need on the disk, and the size of an entry.
 REQUIRED_GB=$((15 + 5))
 # These work at any path. Each is DIRECTORY:STAMP in target/test-tools.
-TOOLS=(azurite:azurite duckdb-iceberg:duckdb-iceberg kafkajs:kafkajs node:eslint postgres-18:postgres18)
+TOOLS=(azurite:azurite duckdb-iceberg:duckdb-iceberg kafkajs:kafkajs node:eslint postgres-18:postgres18 postgres-19:postgres19)
 
 say() { printf 'build cache: %s\n' "$*" >&2; }
 

@@ -71,7 +71,7 @@ class Server:
         if os.geteuid() == 0:
             shutil.chown(self.home, "postgres")
         self.data = os.path.join(self.home, "data")
-        # The second version of PostgreSQL comes without pg_resetwal.
+        # The newer versions of PostgreSQL come without pg_resetwal.
         if programs == BIN:
             _copy_template(self.data)
         else:
@@ -135,6 +135,19 @@ class Server:
 
 
 __all__ = ["BIN", "Server"]
+
+
+@functools.cache
+def _copy_of(version):
+    home = tempfile.TemporaryDirectory(prefix=f"levada-pg{version}-")
+    os.chmod(home.name, 0o755)
+    shutil.copytree(levada.ROOT / f"target/test-tools/postgres-{version}", f"{home.name}/{version}", symlinks=True)
+    return home
+
+
+def programs_of(version):
+    """The programs of version 18 or 19. They are a copy, because the user postgres may be unable to enter the repository."""
+    return f"{_copy_of(version).name}/{version}/bin"
 
 
 @contextlib.contextmanager

@@ -3,7 +3,6 @@ import contextlib
 import json
 import os
 import pathlib
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -285,12 +284,8 @@ def test_a_thousand_tables(daemons, database):
 
 @pytest.fixture
 def pg18():
-    # The user postgres may be unable to enter the repository.
-    with tempfile.TemporaryDirectory(prefix="levada-pg18-") as home:
-        pathlib.Path(home).chmod(0o755)
-        shutil.copytree(levada.ROOT / "target/test-tools/postgres-18", f"{home}/18", symlinks=True)
-        with postgres.temporary_server(programs=f"{home}/18/bin", fsync="off") as server:
-            yield server
+    with postgres.temporary_server(programs=postgres.programs_of(18)) as server:
+        yield server
 
 
 def django(database, *words, **options):

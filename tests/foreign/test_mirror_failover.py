@@ -7,7 +7,6 @@ import shutil
 import socket
 import sqlite3
 import subprocess
-import tempfile
 import threading
 
 import pytest
@@ -32,22 +31,18 @@ def follow(standby, primary):
 
 @pytest.fixture
 def servers():
-    with tempfile.TemporaryDirectory(prefix="levada-pg18-") as home:
-        # The user postgres may be unable to reach the repository.
-        pathlib.Path(home).chmod(0o755)
-        shutil.copytree(levada.ROOT / "target/test-tools/postgres-18", f"{home}/18", symlinks=True)
-        with postgres.temporary_server(programs=f"{home}/18/bin", **SETTINGS) as first, \
-                postgres.temporary_server(programs=f"{home}/18/bin", **SETTINGS) as second:
-            first.sql(PEER_SLOT)
-            first.sql("ALTER SYSTEM SET synchronized_standby_slots = 'peer'")
-            first.sql(TABLES)
-            first.stop()
-            second.stop()
-            shutil.rmtree(second.data)
-            subprocess.run(["cp", "-a", first.data, second.data], check=True)
-            first.start()
-            follow(second, first)
-            yield first, second
+    settings = SETTINGS | {"programs": postgres.programs_of(18)}
+    with postgres.temporary_server(**settings) as first, postgres.temporary_server(**settings) as second:
+        first.sql(PEER_SLOT)
+        first.sql("ALTER SYSTEM SET synchronized_standby_slots = 'peer'")
+        first.sql(TABLES)
+        first.stop()
+        second.stop()
+        shutil.rmtree(second.data)
+        subprocess.run(["cp", "-a", first.data, second.data], check=True)
+        first.start()
+        follow(second, first)
+        yield first, second
 
 
 @contextlib.contextmanager

@@ -1,7 +1,4 @@
 """A publication that is recreated while the stored offsets are Debezium's, which do not identify it."""
-import os
-import shutil
-import tempfile
 from collections.abc import Iterator
 from typing import Any
 
@@ -23,11 +20,8 @@ CREATE = "CREATE PUBLICATION pub FOR TABLE copy.t WITH (publish_via_partition_ro
 
 @pytest.fixture
 def pg18() -> Iterator[postgres.Server]:
-    with tempfile.TemporaryDirectory() as home:
-        os.chmod(home, 0o755)
-        shutil.copytree(levada.ROOT / "target/test-tools/postgres-18", f"{home}/18", symlinks=True)
-        with postgres.temporary_server(programs=f"{home}/18/bin") as server:
-            yield server
+    with postgres.temporary_server(programs=postgres.programs_of(18)) as server:
+        yield server
 
 
 def take_over(daemon: levada.Daemon, server: postgres.Server, *statements: str) -> Pipeline:

@@ -1,19 +1,22 @@
-//! Where PostgreSQL's programs are: the distribution's, and a newer version's from `scripts/setup-test-tools.sh test`.
+//! Where PostgreSQL's programs are: the distribution's, and those of newer versions from `scripts/setup-test-tools.sh test`.
 
 use super::other_user;
 use std::{
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Command,
-    sync::OnceLock,
 };
 
-/// Names the version: `newer`, or the distribution's.
+/// Names the version: `18` or `19`. Without it, the tests use the distribution's.
 pub(crate) const CHOICE: &str = "LEVADA_TEST_POSTGRES";
+
+pub(crate) fn chosen_version() -> Option<u32> {
+    std::env::var(CHOICE).ok().map(|version| version.parse().expect(CHOICE))
+}
 
 /// Where initdb and postgres are.
 pub(crate) fn programs() -> PathBuf {
-    if std::env::var(CHOICE).is_ok_and(|choice| choice == "newer") { newer_programs() } else { installed() }
+    chosen_version().map_or_else(installed, programs_of)
 }
 
 /// A client program, which may be older than its server.
@@ -28,15 +31,15 @@ fn installed() -> PathBuf {
     versions.pop().expect("PostgreSQL's programs are installed").join("bin")
 }
 
-/// The newer version's programs, where the server's user can reach them.
-pub(crate) fn newer_programs() -> PathBuf {
-    static FOUND: OnceLock<PathBuf> = OnceLock::new();
-    let found = FOUND.get_or_init(|| {
-        let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/test-tools/postgres-18");
-        let home = home.canonicalize().expect("PostgreSQL 18 is there; run scripts/setup-test-tools.sh test");
-        if other_user().is_none() || home.ancestors().all(open_to_all) { home } else { copied(&home) }
-    });
-    found.join("bin")
+/// The programs of a newer major version, where the server's user can reach them.
+pub(crate) fn programs_of(version: u32) -> PathBuf {
+    let home = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../target/test-tools/postgres-{version}"));
+    let Ok(home) = home.canonicalize() else {
+        panic!("PostgreSQL {version} is missing; run scripts/setup-test-tools.sh test");
+    };
+
+    let is_reachable = other_user().is_none() || home.ancestors().all(open_to_all);
+    if is_reachable { home } else { copied(&home, version) }.join("bin")
 }
 
 fn open_to_all(directory: &Path) -> bool {
@@ -44,8 +47,8 @@ fn open_to_all(directory: &Path) -> bool {
 }
 
 /// A copy beside other temporary files, made once.
-fn copied(home: &Path) -> PathBuf {
-    let place = std::env::temp_dir().join("levada-test-postgres-18");
+fn copied(home: &Path, version: u32) -> PathBuf {
+    let place = std::env::temp_dir().join(format!("levada-test-postgres-{version}"));
     if !place.exists() {
         let made = tempfile::tempdir_in(std::env::temp_dir()).unwrap();
         let copy = made.path().join("copy");

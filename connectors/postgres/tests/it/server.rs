@@ -8,7 +8,7 @@ pub(crate) mod session;
 mod template;
 
 use levada_test_ports::free_port;
-use programs::{client, newer_programs, programs};
+use programs::{chosen_version, client, programs, programs_of};
 use rustix::process::{Pid, Signal, kill_process};
 use session::Session;
 use std::{
@@ -97,9 +97,14 @@ impl Server {
         Self::of(programs(), settings)
     }
 
-    /// Starts a server of the newer version, whichever version the other tests use.
+    /// Starts a server that is newer than the distribution's: of the chosen version, or else of 18.
     pub(crate) fn newer(settings: &[&str]) -> Self {
-        Self::of(newer_programs(), settings)
+        Self::of_version(chosen_version().unwrap_or(18), settings)
+    }
+
+    /// Starts a server of version 18 or 19.
+    pub(crate) fn of_version(version: u32, settings: &[&str]) -> Self {
+        Self::of(programs_of(version), settings)
     }
 
     /// Starts a server with its own system identifier. All other servers share one.

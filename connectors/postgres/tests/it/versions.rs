@@ -1,9 +1,9 @@
-//! The tests once more on the newer version of PostgreSQL, which `LEVADA_TEST_POSTGRES=newer` chooses.
+//! The tests once more on the newer versions of PostgreSQL, which `LEVADA_TEST_POSTGRES` chooses.
 
 use crate::server::programs::CHOICE;
 use std::process::Command;
 
-/// The tests that `make test-full` also runs on the newer version.
+/// The tests that `make test-full` also runs on the newest version.
 const CHOSEN: [&str; 8] = [
     "capture::",
     "changes::values_are",
@@ -15,11 +15,11 @@ const CHOSEN: [&str; 8] = [
     "sink::tables::a_table_is_followed",
 ];
 
-/// Runs tests of this program on the newer version, in a process of their own.
-fn run_on_newer(filters: &[&str]) {
+/// Runs tests of this program on a newer version, in a process of their own.
+fn run_on(version: &str, filters: &[&str]) {
     let this = std::env::current_exe().unwrap();
     let mut run = Command::new(this);
-    run.args(filters).args(["--skip", "versions::", "--test-threads", "2"]).env(CHOICE, "newer");
+    run.args(filters).args(["--skip", "versions::", "--test-threads", "2"]).env(CHOICE, version);
     let done = run.output().unwrap();
     let reported = String::from_utf8_lossy(&done.stdout);
     assert!(done.status.success(), "{reported}{}", String::from_utf8_lossy(&done.stderr));
@@ -28,15 +28,21 @@ fn run_on_newer(filters: &[&str]) {
 
 #[levada_server_test::needs_server]
 #[test]
-fn the_newer_version_does_the_same() {
-    run_on_newer(&CHOSEN);
+fn the_newest_version_does_the_same() {
+    run_on("19", &CHOSEN);
+}
+
+/// These builds of the server have no PostGIS.
+const ALL: [&str; 3] = ["--skip", "postgis::", "--include-ignored"];
+
+#[test]
+#[ignore = "all tests once more"]
+fn version_18_passes_all_tests() {
+    run_on("18", &ALL);
 }
 
 #[test]
-#[ignore = "all the others once more"]
-fn the_newer_version_does_everything_else_too() {
-    // That build of the server has no PostGIS.
-    let skipped: Vec<_> =
-        CHOSEN.iter().chain(&["postgis::"]).flat_map(|name| ["--skip", name]).chain(["--include-ignored"]).collect();
-    run_on_newer(&skipped);
+#[ignore = "all tests once more"]
+fn version_19_passes_all_tests() {
+    run_on("19", &ALL);
 }
