@@ -148,7 +148,7 @@ def test_generated_columns_arrive_unless_they_are_hidden(daemons, pg):  # noqa: 
                                              secret text DEFAULT 's', loud text GENERATED ALWAYS AS (upper(secret)) STORED);
                    ALTER TABLE copy.{name} REPLICA IDENTITY {"DEFAULT" if name == "listed" else "FULL"};
                    INSERT INTO copy.{name} (id, n) VALUES (1, 1), (2, 2)""")
-    pg.sql("CREATE PUBLICATION levada_changes_shop FOR TABLE copy.listed (id, n)")
+    pg.sql("CREATE PUBLICATION levada_changes_shop FOR TABLE copy.listed (id, n), copy.t, copy.keyless, copy.nullable")
 
     pipe = Pipeline(daemons(), pg, **{"column.exclude.list": ".*secret"})
     pipe.expect("t", "*", [(1, 1, 2), (2, 2, 4)])

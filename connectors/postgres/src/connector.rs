@@ -118,6 +118,7 @@ impl SourceConnector for PostgresSource {
                     || levada_connector_debezium::redaction::is_redaction(partition)
                     || levada_connector_debezium::topics::is_table_topic(partition)
                     || levada_connector_debezium::stored_mismatch::is_mismatch(partition)
+                    || crate::cdc::is_restriction(partition)
                     || crate::cdc::is_bound(partition) =>
                 {
                     Ok(())

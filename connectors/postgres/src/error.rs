@@ -155,10 +155,9 @@ impl Error {
     /// The publication was dropped or recreated.
     pub(crate) fn publication_gone(name: &str) -> Self {
         Self::Gap(format!(
-            "publication {name} was dropped: changes that were made without it can't be read any more. Drop the replication \
-             slot and reset the connector's offsets for a new snapshot; where publication.autocreate.mode=disabled, run \
-             CREATE PUBLICATION {} FOR TABLE ... first",
-            crate::quoting::identifier(name)
+            "publication {name} was dropped: changes that were made without it can't be read any more. If it had a row \
+             filter, a column list or EXCEPT, or if publication.autocreate.mode=disabled, first create it again as it was. \
+             Then drop the replication slot and reset the connector's offsets for a new snapshot"
         ))
     }
 

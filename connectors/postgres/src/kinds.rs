@@ -37,12 +37,12 @@ levada_connector_api::declare_kinds! {
     /// need their rows, select those tables too. Each gets its own copy.
     pub(crate) CHILDREN_EXCLUDED = "children_excluded", None, WithCondition;
 
-    /// The publication's column list lacks columns of a mirrored table, so the copy does not get their values. Publish
-    /// them, or exclude them with `column.exclude.list`.
+    /// The publication's column list lacks columns of a mirrored table, so the copy does not get their values. Exclude
+    /// them with `column.exclude.list`.
     pub(crate) COLUMN_LIST = "publication_column_list", MissingData, WithCondition;
 
-    /// The publication has a row filter for a table, so the table's other rows are not captured. Remove the filter, or
-    /// dismiss the note if that is intended.
+    /// The publication has a row filter for a table, so the table's other rows are not captured. Dismiss the note
+    /// if that is intended.
     pub(crate) ROW_FILTER = "publication_row_filter", MissingData, WithCondition;
 
     /// Row-level security may hide rows from the connector's role, so the source does not read the table. Give the role

@@ -1,7 +1,7 @@
 //! The slot and the publication of a source: whose they are, what an edit or a deletion leaves behind, and their removal.
 
 use crate::{
-    catalog::{self, Holder, Slot, TableId},
+    catalog::{self, Holder, Listing, Slot, TableId},
     config::{SourceConfig, mirror_slot_name, own_name},
     doctor::dropping_slot,
     error::{Error, Result},
@@ -63,7 +63,10 @@ fn dropping_publication(name: &str) -> String {
 
 fn remaining_publication(name: &str, reason: &str, config: &Config, others: &[Config]) -> Diagnostic {
     let about = Diagnostic::note(format!("publication {name} stays{reason}"));
-    let removal = Remedy::sql("If nothing else reads it, run as its owner", dropping_publication(name));
+    let removal = Remedy::sql(
+        "If nothing else reads it, and no later source needs its restrictions, run as its owner",
+        dropping_publication(name),
+    );
     server_objects::PUBLICATION.advise(about, removal, name, config, others)
 }
 
@@ -397,6 +400,13 @@ async fn release_peer(config: &SourceConfig, server: &SourceServer, peer: &Diale
 }
 
 async fn drop_publication(sql: &Sql, name: &str, config: &Config) -> Result<Option<Diagnostic>> {
+    // A later source with this name would create it without the restrictions (invariant 16).
+    if Listing::load(sql, name).await?.is_some_and(|listing| listing.is_restricted()) {
+        return Ok(Some(Diagnostic::note(format!(
+            "publication {name} stays, because an administrator has restricted it"
+        ))));
+    }
+
     match sql.execute("it can't be dropped", &dropping_publication(name)).await {
         Err(error) if matches!(error.code(), Some(INSUFFICIENT_PRIVILEGE | READ_ONLY)) => {
             Ok(Some(remaining_publication(name, &format!(", because {error}"), config, &[])))

@@ -1,7 +1,7 @@
 //! The calls of `levada mirror`: they describe a source and a target.
 
 use crate::{
-    catalog::{self, Publication, Slot, number, text},
+    catalog::{self, Entry, Publication, Slot, number, text},
     config::{PublicationMode, SourceConfig},
     doctor::key_columns,
     error::{Error, Result},
@@ -114,14 +114,21 @@ async fn memberships(
 ) -> Result<BTreeMap<TableId, Membership>> {
     let publication = Publication::new(&config.streaming);
     let is_managed = config.enrolls_tables() && config.streaming.publication_mode == PublicationMode::Filtered;
-    let by_name = |id: TableId| {
-        let membership = if is_managed && access.may_remove(&id) { Membership::Managed } else { Membership::Listed };
-        (id, membership)
+    let by_name = |(_, entry): (u32, &Entry)| {
+        // A restriction disappears with its entry, so no edit removes such a table, or advises that.
+        let membership = if entry.is_restricted() {
+            Membership::Implied
+        } else if is_managed && !access.is_restricted && access.may_remove(&entry.table) {
+            Membership::Managed
+        } else {
+            Membership::Listed
+        };
+        (entry.table.clone(), membership)
     };
 
     let published = publication.tables(sql, version).await?;
     let mut members: BTreeMap<_, _> = published.into_iter().map(|id| (id, Membership::Implied)).collect();
-    members.extend(publication.listed(sql).await?.into_values().map(by_name));
+    members.extend(access.members().map(by_name));
     Ok(members)
 }
 

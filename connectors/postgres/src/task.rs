@@ -1,7 +1,10 @@
 //! The source task: hands the reader's deliveries to the runtime, and starts another reader when one ends.
 
 use crate::{
-    cdc::{Handover, Holdback, Reader, Restart, Settings, StoredBound, TableChanges, is_bound},
+    cdc::{
+        Handover, Holdback, Reader, Restart, RestrictionMemory, Settings, StoredBound, TableChanges, is_bound,
+        is_restriction,
+    },
     config::{SourceConfig, unsupported},
     error::Error,
     offset::{self, Position},
@@ -70,8 +73,10 @@ impl SourceTask for PostgresSourceTask {
         let mismatch = StoredMismatch::load(&typed.capture.topic_prefix, &offsets);
         let bound = StoredBound::load(&typed.capture.topic_prefix, &offsets, &mut holdback);
         let holdback = Arc::new(Mutex::new(holdback));
+        let restriction = Arc::new(RestrictionMemory::load(&typed.capture.topic_prefix, &offsets));
 
-        let is_optional = |partition: &SourcePartition| is_redaction(partition) || is_bound(partition);
+        let is_optional =
+            |partition: &SourcePartition| is_redaction(partition) || is_bound(partition) || is_restriction(partition);
         for (unused, _) in offsets.iter().filter(|(partition, offset)| is_optional(partition) && offset.is_empty()) {
             // A runtime that cannot delete an offset keeps it.
             let _ = context.store_offset(unused, None);
@@ -90,6 +95,7 @@ impl SourceTask for PostgresSourceTask {
             inbox,
             problems,
             table_changes,
+            restriction,
             holdback,
             failed_stream: Arc::default(),
             restore_wait: Arc::default(),
@@ -171,6 +177,7 @@ impl Running {
             );
             batch.checkpoints.splice(..0, self.settings.table_changes.take_checkpoints(batch.records.len()));
             batch.checkpoints.splice(..0, self.bound.take_change(&self.settings, after));
+            batch.checkpoints.splice(..0, self.settings.restriction.take_change(after));
         }
         batch
     }

@@ -64,6 +64,7 @@ pub(crate) async fn preparation(
         role: query.first("role").map(str::to_owned),
         functions: query.flag("functions", false),
         schemas: query.all("schema").map(str::to_owned).collect(),
+        schema_patterns: query.all("schema_pattern").map(str::to_owned).collect(),
         event_trigger: query.flag("event_trigger", false),
     };
 

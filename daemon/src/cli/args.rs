@@ -362,6 +362,7 @@ pub(super) struct RemoveArgs {
 #[command(after_help = "Examples:
   levada prepare shop.json > prepare.sql
   levada prepare shop.json --functions --event-trigger --schema public --schema billing
+  levada prepare shop.json --functions --event-trigger --schema-pattern 't[0-9]+'
 
 It needs no node and connects to nothing. The script contains no password, and can be run again.")]
 pub(super) struct PrepareArgs {
@@ -372,10 +373,15 @@ pub(super) struct PrepareArgs {
     #[arg(long)]
     pub functions: bool,
 
-    /// Schema whose tables the functions accept; by default all if the source has no list, else those that its include
-    /// lists name, or public
+    /// Schema whose tables the functions accept; by default all if the source has no list, else those of its include
+    /// lists
     #[arg(long, value_name = "NAME", requires = "functions")]
     pub schema: Vec<String>,
+
+    /// Regular expression for schemas whose tables the functions accept, also future ones; by default the patterns of
+    /// schema.include.list
+    #[arg(long, value_name = "REGEX", requires = "functions")]
+    pub schema_pattern: Vec<String>,
 
     /// Install an event trigger that gives published tables a replica identity, so that their updates do not fail
     #[arg(long)]

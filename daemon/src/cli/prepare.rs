@@ -11,6 +11,7 @@ pub(super) fn run(arguments: &PrepareArgs) -> Result<(), CliError> {
         role: arguments.role.clone(),
         functions: arguments.functions,
         schemas: arguments.schema.clone(),
+        schema_patterns: arguments.schema_pattern.clone(),
         event_trigger: arguments.event_trigger,
     };
 

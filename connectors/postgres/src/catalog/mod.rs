@@ -9,6 +9,7 @@ mod holder;
 mod identification;
 mod identities;
 mod indexes;
+mod listing;
 mod names;
 mod publication;
 mod restore;
@@ -29,8 +30,9 @@ pub(crate) use identities::{
     PROBE_TIME, TableIdentity, empty_relations, filled_columns, has_row, identities, identities_of, recreated,
     seen_position, written_tables,
 };
+pub(crate) use listing::{ENTRIES, Entry, Listing, RESTRICTION_MARK, RESTRICTS, is_restricted};
 pub(crate) use names::observe_names;
-pub(crate) use publication::{Publication, PublicationState, shown};
+pub(crate) use publication::{OWN_MARK, Publication, PublicationState, row_filters, shown};
 pub(crate) use restore::{RestoreSigns, ToolSession};
 pub(crate) use revision::{Revision, Revisions, revision_lifetime};
 pub(crate) use slot::{FAILOVER_VERSION, Slot, SlotState, server_version};

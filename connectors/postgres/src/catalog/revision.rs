@@ -29,8 +29,9 @@ pub(crate) fn revision_lifetime(tables: usize) -> Duration {
 const TEMPORARY: &str = "temps AS (SELECT oid FROM pg_catalog.pg_class WHERE relpersistence = 't')";
 
 /// The rows that decide which tables matter.
-const OUTLINE: [&str; 5] = [
+const OUTLINE: [&str; 6] = [
     "pg_class WHERE relpersistence <> 't' AND relkind NOT IN ('i', 't')",
+    "pg_description WHERE objoid = ANY (ARRAY(SELECT oid FROM pg_catalog.pg_publication))",
     "pg_inherits WHERE inhrelid NOT IN (TABLE temps)",
     "pg_namespace WHERE left(nspname, 3) <> 'pg_'",
     "pg_publication",

@@ -81,6 +81,8 @@ pub(crate) struct PublishedPart {
     pub rows: Option<String>,
     /// The column list.
     pub columns: Option<Vec<String>>,
+    /// Whether the publication is restricted. A read of the tables that inherit from this one would evade their restrictions.
+    pub omits_children: bool,
 }
 
 impl PublishedPart {

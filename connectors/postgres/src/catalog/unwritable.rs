@@ -62,7 +62,8 @@ impl Unwritable {
             Cause::StoredColumn => "",
             _ if self.fix().is_some() => "",
             Cause::NoIdentity | Cause::GeneratedColumn => "; give it a primary key without generated columns",
-            Cause::ColumnList | Cause::RowFilter => "; publish the whole table",
+            Cause::ColumnList => "; give it a replica identity index that has only listed columns",
+            Cause::RowFilter => "; give it a replica identity index that has the filter's columns",
         };
         format!("{cause}{advice}")
     }

@@ -1,6 +1,8 @@
 //! What a task gives each of its readers.
 
-use super::{holdback::Holdback, restore_wait::RestoreWait, table_changes::TableChanges};
+use super::{
+    holdback::Holdback, restore_wait::RestoreWait, restriction::RestrictionMemory, table_changes::TableChanges,
+};
 use crate::{config::SourceConfig, error::Error, filter::Filters, lsn::Lsn, problems::Problems};
 use levada_connector_api::{Config, SourceTaskContext, TaskSignal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,6 +29,8 @@ pub(crate) struct Settings {
     pub problems: Arc<Problems>,
     /// The histories of the captured tables.
     pub table_changes: Arc<TableChanges>,
+    /// Whether the publication is restricted, or was before it was dropped.
+    pub restriction: Arc<RestrictionMemory>,
     /// The stored positions that wait for a checkpoint of the cluster.
     pub holdback: Arc<Mutex<Holdback>>,
     /// Where the last stream that has ended at a gap was opened.

@@ -87,8 +87,6 @@ pub(crate) struct Facts {
     pub access: Access,
     /// The publication's tables.
     pub published: BTreeSet<TableId>,
-    /// Those of them that have a row filter.
-    pub with_row_filter: Vec<TableId>,
     /// The captured columns that its column lists leave out, by table.
     pub omitted_columns: Vec<(TableId, String)>,
     /// The operations that the publication omits, each with its letter in `skipped.operations`.
@@ -125,6 +123,12 @@ impl Facts {
         config.enrolls_tables() && self.has_run() && self.publication.is_some()
     }
 
+    /// The tables that have a row filter in the publication.
+    pub(super) fn filtered_tables(&self) -> BTreeSet<&TableId> {
+        let members = self.access.members().map(|(_, entry)| entry);
+        members.filter(|entry| entry.filter_columns.is_some()).map(|entry| &entry.table).collect()
+    }
+
     /// Queries all facts.
     pub(crate) async fn load(sql: &Sql, config: &SourceConfig, filters: &Filters) -> Result<Self> {
         let version = catalog::server_version(sql).await?;
@@ -158,16 +162,18 @@ impl Facts {
                 publication.state(sql, version),
                 publication.is_alterable(sql),
                 publication.tables(sql, version),
-                publication.with_row_filter(sql, version),
-                publication.omitted_columns(sql, version),
                 publication.omitted_operations(sql),
             )
         });
         let access = Box::pin(Access::load(sql, config));
-        let (of_server, of_publication, access) = tokio::try_join!(biased; of_server, of_publication, access)?;
+        let (of_server, of_publication, mut access) = tokio::try_join!(biased; of_server, of_publication, access)?;
         let (row, slot, idle_slots, schemas, unwritable, unlogged) = of_server;
-        let (listed, state, owns_publication, published, with_row_filter, mut omitted_columns, omitted_operations) =
-            of_publication;
+        let (listed, state, owns_publication, published, omitted_operations) = of_publication;
+        let published: BTreeSet<_> = published.into_iter().collect();
+
+        let is_waiting = |id: &TableId| !published.contains(id) && filters.table(&id.schema, &id.name);
+        let waiting: Vec<_> = listed.iter().filter(|(_, id)| is_waiting(id)).map(|(oid, _)| *oid).collect();
+        access.propose(sql, &waiting).await?;
 
         let row = row.ok_or_else(|| Error::Protocol("no result for the role".to_owned()))?;
         let field = |index| text(&row, index);
@@ -180,8 +186,7 @@ impl Facts {
         for table in &mut tables {
             table.readable |= access.delegates(&table.id);
         }
-        omitted_columns
-            .retain(|(id, column)| filters.table(&id.schema, &id.name) && filters.column(&id.schema, &id.name, column));
+        let omitted_columns = captured_omissions(&access, filters);
         Ok(Self {
             version,
             wal_level: field(5).to_owned(),
@@ -198,8 +203,7 @@ impl Facts {
             partitions,
             owns_publication,
             access,
-            published: published.into_iter().collect(),
-            with_row_filter,
+            published,
             omitted_columns,
             omitted_operations,
             missing_signals,
@@ -213,6 +217,19 @@ impl Facts {
             tables,
         })
     }
+}
+
+/// The captured columns that the publication's column lists leave out, by table.
+fn captured_omissions(access: &Access, filters: &Filters) -> Vec<(TableId, String)> {
+    let mut omitted = Vec::new();
+    for (_, entry) in access.members() {
+        let TableId { schema, name } = &entry.table;
+        let is_captured = |column: &&String| filters.table(schema, name) && filters.column(schema, name, column);
+        omitted.extend(
+            entry.omitted_columns.iter().filter(is_captured).map(|column| (entry.table.clone(), column.clone())),
+        );
+    }
+    omitted
 }
 
 /// Describes the selected tables whose changes are missing from the log. Only those that are captured in part lower the health.

@@ -104,7 +104,9 @@ fn working(state: &str, part: &Part) -> Finding {
 fn reinstallation(subject: &str, obstacle: &str, installation: &Installation) -> Finding {
     let trigger = if installation.trigger.is_some() { " --event-trigger" } else { "" };
     let remedy = if installation.functions.is_some() {
-        format!("run the script of `levada prepare --functions{trigger}` again, with any --schema that it had")
+        format!(
+            "run the script of `levada prepare --functions{trigger}` again, with any --schema and --schema-pattern that it had"
+        )
     } else {
         format!("run the script of `levada prepare{trigger}` again")
     };
@@ -161,12 +163,13 @@ async fn needless_full(sql: &Sql, config: &SourceConfig, facts: &Facts, filters:
          AND EXISTS (SELECT FROM pg_index WHERE indrelid = coalesce(r.oid, c.oid) AND indisprimary)";
 
     let configured = config.autoset();
+    let filtered = facts.filtered_tables();
     let mut found = BTreeMap::new();
     for row in sql.rows("the tables' replica identities can't be read", query).await? {
         let part = table(&row)?;
         let root = TableId { schema: text(&row, 3)?.to_owned(), name: text(&row, 4)?.to_owned() };
         let id = if facts.published.contains(&part) { part.clone() } else { root };
-        let needs_old_rows = facts.with_row_filter.contains(&id) || filters.key_columns(&id.schema, &id.name).is_some();
+        let needs_old_rows = filtered.contains(&id) || filters.key_columns(&id.schema, &id.name).is_some();
         if facts.published.contains(&id) && !needs_old_rows && !configured.matches(&part.to_string()) {
             found.insert(number::<u32>(&row, 2)?, (part, id));
         }

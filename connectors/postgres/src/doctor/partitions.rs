@@ -7,7 +7,7 @@ use super::{
     Severity::{Missing, Unfit, Warning},
 };
 use crate::{
-    catalog::TableId,
+    catalog::{PublicationState, TableId},
     config::SourceConfig,
     error::Result,
     filter::Filters,
@@ -82,7 +82,11 @@ impl Partitions {
 }
 
 /// The findings about partitions.
-pub(crate) fn evaluate(config: &SourceConfig, partitions: &Partitions, has_publication: bool) -> Vec<Finding> {
+pub(crate) fn evaluate(
+    config: &SourceConfig,
+    partitions: &Partitions,
+    publication: Option<PublicationState>,
+) -> Vec<Finding> {
     let exposure = |(excluded, root): &(TableId, TableId)| {
         let text = format!(
             "table {root} is stopped, because its changes include those of the excluded partition {excluded}; exclude \
@@ -92,14 +96,19 @@ pub(crate) fn evaluate(config: &SourceConfig, partitions: &Partitions, has_publi
         finding.kind(DiagnosticKind::TABLE_NOT_CAPTURED).tables(&[root]);
         finding
     };
-    mismatch(config, partitions, has_publication).into_iter().chain(partitions.exposed.iter().map(exposure)).collect()
+    mismatch(config, partitions, publication).into_iter().chain(partitions.exposed.iter().map(exposure)).collect()
 }
 
-fn mismatch(config: &SourceConfig, partitions: &Partitions, has_publication: bool) -> Option<Finding> {
+fn mismatch(config: &SourceConfig, partitions: &Partitions, publication: Option<PublicationState>) -> Option<Finding> {
     const KEY: &str = "publish.via.partition.root";
     let Partitions { by_root, any, missed, .. } = partitions;
     let (name, wanted) = (&config.streaming.publication_name, config.streaming.via_partition_root);
     let turn = format!("ALTER PUBLICATION {} SET (publish_via_partition_root = {});", identifier(name), !by_root);
+
+    // The option decides whether the restrictions of a table apply, or those of its partitions.
+    let may_turn = publication.is_some_and(|state| !state.is_restricted);
+    let has_publication = publication.is_some();
+
     if let Some((table, comes_as)) = missed.first() {
         let others = match missed.len() {
             1 => String::new(),
@@ -119,7 +128,7 @@ fn mismatch(config: &SourceConfig, partitions: &Partitions, has_publication: boo
         let text = if has_publication { text } else { format!("{text}, or set {KEY}={}", !by_root) };
         let mut finding = Finding::new(KEY, if differs { Unfit } else { Missing }, text);
         finding.kind(DiagnosticKind::TABLE_NOT_CAPTURED).tables(&[table]);
-        if has_publication {
+        if may_turn {
             finding.sql("or run", turn);
         }
         return Some(finding);
@@ -130,7 +139,9 @@ fn mismatch(config: &SourceConfig, partitions: &Partitions, has_publication: boo
              name, and they are captured that way"
         );
         let mut finding = Finding::new(KEY, Warning, text);
-        finding.sql("To capture them as changes of the partitioned table, run", turn);
+        if may_turn {
+            finding.sql("To capture them as changes of the partitioned table, run", turn);
+        }
         return Some(finding);
     }
     None
@@ -139,20 +150,20 @@ fn mismatch(config: &SourceConfig, partitions: &Partitions, has_publication: boo
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::doctor::Facts;
     use crate::doctor::rules::tests::{config, sound};
-    use crate::{catalog::PublicationState, doctor::Facts};
 
     #[test]
     fn rows_that_would_be_missing_are_an_error_where_key_and_publication_disagree() {
         let id = |name: &str| TableId { schema: "public".to_owned(), name: name.to_owned() };
         let root = config(&[("publish.via.partition.root", "true")]);
-        let there = |via_root| Some(PublicationState { all_tables: false, via_root, is_own: false });
+        let there = |via_root| Some(PublicationState { via_root, ..PublicationState::default() });
         let facts = |publication, by_root, missed: &[(&str, &str)]| {
             let missed = missed.iter().map(|(table, as_other)| (id(table), id(as_other))).collect();
             Facts { publication, partitions: Partitions { by_root, any: true, missed, exposed: Vec::new() }, ..sound() }
         };
         let found = |config: &SourceConfig, facts: &Facts| {
-            evaluate(config, &facts.partitions, facts.publication.is_some())
+            evaluate(config, &facts.partitions, facts.publication)
                 .into_iter()
                 .map(|finding| (finding.severity, finding.to_string()))
                 .next()

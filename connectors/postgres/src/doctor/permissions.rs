@@ -3,9 +3,11 @@
 
 use super::facts::{Facts, Permission};
 use crate::{
+    catalog::TableId,
     config::{PublicationMode, SourceConfig},
     error::{Error, Result},
-    net::{LEVADA, Lock, SourceServer, Sql, identifier},
+    net::{LEVADA, Lock, SourceServer, Sql},
+    preparation::Publishing,
 };
 
 const ACTION: &str = "the role's privileges can't be tested";
@@ -47,29 +49,29 @@ fn doubtful_statements(config: &SourceConfig, facts: &Facts) -> Option<String> {
         return None;
     }
 
-    let name = identifier(&config.streaming.publication_name);
-    let create = format!("CREATE PUBLICATION {name}");
-    let add = |table| format!("ALTER PUBLICATION {name} ADD TABLE ONLY {table}");
+    let access = &facts.access;
+    let create = |tables: Option<&[&TableId]>| {
+        access.publishing(Publishing::Create { tables, via_root: false, has_stored: false })
+    };
+    let add = |table: &TableId| access.publishing(Publishing::Add(&[table]));
 
     let has_foreign_publication = facts.publication.is_some() && !facts.owns_publication;
     let is_left = |id| !facts.published.contains(id) && !facts.access.delegates(id);
     let mut missing = facts.tables.iter().filter(|table| is_left(&table.id));
-    let table = missing.find(|table| has_foreign_publication || !table.owned).map(|table| table.id.quoted());
+    let table = missing.find(|table| has_foreign_publication || !table.owned).map(|table| &table.id);
 
     match (config.streaming.publication_mode, facts.publication, table) {
-        (PublicationMode::AllTables, None, _) => Some(format!("{create} FOR ALL TABLES")),
+        (PublicationMode::AllTables, None, _) => create(None),
         (PublicationMode::Filtered, None, Some(table)) if config.enrolls_tables() => {
-            Some(format!("{create}; {}", add(table)))
+            Some(format!("{} {}", create(Some(&[]))?, add(table)?))
         }
-        (PublicationMode::Captured | PublicationMode::Filtered, None, Some(table)) => {
-            Some(format!("{create} FOR TABLE ONLY {table}"))
-        }
+        (PublicationMode::Captured | PublicationMode::Filtered, None, Some(table)) => create(Some(&[table])),
         (PublicationMode::Captured | PublicationMode::Filtered | PublicationMode::NoTables, None, _)
             if !facts.may_create =>
         {
-            Some(create)
+            create(Some(&[]))
         }
-        (PublicationMode::Filtered, Some(state), Some(table)) if !state.all_tables => Some(add(table)),
+        (PublicationMode::Filtered, Some(state), Some(table)) if !state.all_tables => add(table),
         _ => None,
     }
 }

@@ -12,11 +12,12 @@ use crate::{
     kinds::{COLUMN_LIST, OMITTED_OPERATIONS, ROW_FILTER, ROW_SECURITY},
     net::{identifier, literal},
     pattern::Patterns,
+    preparation::Publishing,
     provider::{Applied, Provider},
     table_reports::{TableProblem, reports, reports_run_by, transaction},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind};
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 const SETUP: DiagnosticKind = DiagnosticKind::SERVER_SETUP;
 const NOT_CAPTURED: DiagnosticKind = DiagnosticKind::TABLE_NOT_CAPTURED;
@@ -26,11 +27,13 @@ const SETS_IDENTITIES: &str =
 /// All findings for these facts.
 pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
     let mut findings = Findings(Vec::new());
+    let facts = &*without_withheld(config, facts, &mut findings);
+
     server(config, facts, &mut findings);
     slot(config, facts, &mut findings);
     selection(config, facts, &mut findings);
     let has_run = facts.has_run();
-    findings.0.extend(super::partitions::evaluate(config, &facts.partitions, facts.publication.is_some()));
+    findings.0.extend(super::partitions::evaluate(config, &facts.partitions, facts.publication));
     partitioned_tables(config, facts, has_run, &mut findings);
     guardrail(config, facts, &mut findings);
     signals(config, facts, &mut findings);
@@ -72,11 +75,47 @@ fn severity_of(permission: Permission) -> Option<super::Severity> {
     }
 }
 
+/// Reports the selected tables that a restricted publication lacks, and returns the facts without them. The source neither
+/// reads nor alters such a table, so no other rule applies to it (invariant 16).
+fn without_withheld<'a>(config: &SourceConfig, facts: &'a Facts, findings: &mut Findings) -> Cow<'a, Facts> {
+    let access = &facts.access;
+    let Some(state) = facts.publication.filter(|_| access.is_restricted) else { return Cow::Borrowed(facts) };
+
+    let selected = facts.tables.iter().map(|table| table.id.clone());
+    let signals = config.snapshot.source_table().filter(|_| facts.missing_signals.is_none());
+    let withheld: BTreeSet<_> = selected.chain(signals).filter(|id| !facts.published.contains(id)).collect();
+
+    if !state.all_tables {
+        let waiting = |id: &TableId| {
+            let parts: Vec<_> = facts.unwritable.iter().filter(|one| one.table == *id).collect();
+            access.waiting(id, &parts)
+        };
+        let found = reports_run_by(access.publisher(withheld.iter()), withheld.iter().map(waiting));
+
+        // A source that enrolls its tables reports each of them itself.
+        let is_enrolled = config.enrolls_tables() && config.streaming.publication_mode == PublicationMode::Filtered;
+        let severity = if is_enrolled { Warning } else { Missing };
+        findings.0.extend(found.into_iter().map(|diagnostic| Finding::of("publication.name", severity, diagnostic)));
+    } else if !withheld.is_empty() {
+        let text = format!(
+            "the EXCEPT clause of publication {} leaves out {}",
+            config.streaming.publication_name,
+            names(&Vec::from_iter(&withheld))
+        );
+        findings.add("publication.name", Advice, text);
+    }
+
+    let mut rest = facts.clone();
+    rest.tables.retain(|table| !withheld.contains(&table.id));
+    rest.with_hidden_rows.retain(|id| !withheld.contains(id));
+    Cow::Owned(rest)
+}
+
 /// Checks the selected tables.
 fn selection(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     findings.0.extend(table_access(config, facts));
 
-    if facts.tables.is_empty() && config.awaits_tables(&facts.schemas) {
+    if facts.tables.is_empty() && !facts.access.is_restricted && config.awaits_tables(&facts.schemas) {
         let text = format!("database {} has no table to capture yet", config.connection.dbname);
         findings.add("database.dbname", Advice, text);
     }
@@ -86,7 +125,16 @@ fn selection(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 fn table_access(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
     let mut findings = Findings(Vec::new());
     reading(config, facts, &mut findings);
-    publication(config, facts, &mut findings);
+    if !facts.access.is_restricted {
+        publication(config, facts, &mut findings);
+    } else if facts.publication.is_none() {
+        findings.add("publication.name", Error, facts.access.missing_restricted()).kind(SETUP);
+    }
+
+    // No statement publishes a table whose updates would fail, so a script can be empty.
+    for finding in &mut findings.0 {
+        finding.diagnostic.remedies.retain(|remedy| !remedy.action.to_string().is_empty());
+    }
 
     if facts.reports_each_table(config) {
         for finding in findings.0.iter_mut().filter(|finding| finding.severity == Error) {
@@ -195,9 +243,10 @@ fn reading(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     findings.add("database.user", Error, text).kind(SETUP).tables(&hidden).sql("run as their owner", fix);
 }
 
+/// Checks a publication that is not restricted.
 fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let streaming = &config.streaming;
-    let (shown, name) = (&streaming.publication_name, identifier(&streaming.publication_name));
+    let shown = &streaming.publication_name;
     let all: Vec<_> = facts.tables.iter().map(|table| &table.id).collect();
     let create = publishing(config, facts, &all);
     let add = |tables: &[&TableId]| publishing(config, facts, tables);
@@ -225,7 +274,9 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
             // On these services, all tables would include the provider's.
             let is_harmless =
                 facts.unwritable.is_empty() && !matches!(facts.provider, Provider::Supabase | Provider::Neon);
-            let create = if is_harmless { format!("CREATE PUBLICATION {name} FOR ALL TABLES;") } else { create };
+            let of_all =
+                facts.access.publishing(Publishing::Create { tables: None, via_root: false, has_stored: false });
+            let create = of_all.filter(|_| is_harmless).unwrap_or(create);
             let text =
                 format!("role {} may not publish all tables; set publication.autocreate.mode to filtered", facts.role);
             let instruction = format!("or run as {}", facts.provider.administrator());
@@ -296,46 +347,32 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// The options with which a source that enrolls its tables would create its publication.
-fn publication_options(config: &SourceConfig, version: u32) -> &'static str {
-    match version {
-        _ if !config.enrolls_tables() || !config.streaming.via_partition_root => "",
-        180_000.. => " WITH (publish_via_partition_root = true, publish_generated_columns = stored)",
-        130_000.. => " WITH (publish_via_partition_root = true)",
-        _ => "",
-    }
-}
-
 /// The SQL that publishes `tables`, and creates the publication if it is missing. A table without a replica identity gets
 /// one in the transaction that adds it, because the server would otherwise reject the application's UPDATEs and DELETEs.
 fn publishing(config: &SourceConfig, facts: &Facts, tables: &[&TableId]) -> String {
-    let name = identifier(&config.streaming.publication_name);
-    // A table that inherits from one of them may be unselected, and have no replica identity.
-    let only = if config.enrolls_tables() || !facts.unwritable.is_empty() { "ONLY " } else { "" };
-    let adding = |list: &str| format!("ALTER PUBLICATION {name} ADD TABLE {list};");
-
     let mut writable = Vec::new();
     let mut script = Vec::new();
-    for table in tables {
-        let listed = format!("{only}{}", table.quoted());
-        let parts = facts.unwritable.iter().filter(|one| one.table == **table);
+    for table in tables.iter().copied() {
+        let parts = facts.unwritable.iter().filter(|one| one.table == *table);
         match parts.map(Unwritable::fix).collect::<Option<Vec<_>>>() {
-            Some(fixes) if fixes.is_empty() => writable.push(listed),
-            Some(fixes) => script.push(transaction(&format!("{} {}", fixes.join(" "), adding(&listed)))),
+            Some(fixes) if fixes.is_empty() => writable.push(table),
+            Some(fixes) => {
+                let adding = facts.access.publishing(Publishing::Add(&[table]));
+                script.extend(adding.map(|adding| transaction(&format!("{} {adding}", fixes.join(" ")))));
+            }
             None => {}
         }
     }
 
     // These statements take no lock that blocks the application's queries.
-    let list = if writable.is_empty() && script.is_empty() { "...".to_owned() } else { writable.join(", ") };
-    if facts.publication.is_none() {
-        let clause = if list.is_empty() { "" } else { " FOR TABLE " };
-        let options = publication_options(config, facts.version);
-        script.insert(0, format!("CREATE PUBLICATION {name}{clause}{list}{options};"));
-    } else if !list.is_empty() {
-        script.insert(0, adding(&list));
-    }
-    script.join(" ")
+    let first = if facts.publication.is_none() {
+        // A source that enrolls its tables would create it with these options.
+        let via_root = config.enrolls_tables() && config.streaming.via_partition_root && facts.version >= 130_000;
+        Publishing::Create { tables: Some(&writable), via_root, has_stored: via_root && facts.version >= 180_000 }
+    } else {
+        Publishing::Add(&writable)
+    };
+    facts.access.publishing(first).into_iter().chain(script).collect::<Vec<_>>().join(" ")
 }
 
 /// The script that makes these tables writable.
@@ -402,7 +439,8 @@ fn omissions(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         let instruction = "Otherwise check that each of its tables has a replica identity, and run as its owner";
         findings.add("publication.name", Missing, text).kind(OMITTED_OPERATIONS).sql(instruction, fix);
     }
-    let filtered = facts.with_row_filter.iter().filter(|id| facts.tables.iter().any(|table| table.id == **id));
+    let with_filter = facts.filtered_tables();
+    let filtered = facts.tables.iter().map(|table| &table.id).filter(|id| with_filter.contains(id));
     let describe = |id: &TableId| {
         let text =
             format!("publication {publication} has a row filter for table {id}, so its other rows are not captured");
@@ -501,7 +539,8 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     }
 
     let is_left = |one: &&Unwritable| {
-        let is_set = config.preset.is_mirror() || is_identified(one) || set.matches(&one.part.to_string());
+        let is_raised = is_identified(one) || (config.enrolls_tables() && facts.access.covers_filter(config, one));
+        let is_set = config.preset.is_mirror() || is_raised || set.matches(&one.part.to_string());
         // A new publication has the stored generated columns that its tables need.
         let is_covered = one.cause == Cause::StoredColumn && facts.publication.is_none();
         !(is_covered || (one.needs_full && is_set && captured.contains(&one.table)))
@@ -566,8 +605,8 @@ fn mirror(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         let (table, columns) =
             (&omitted[0].0, omitted.iter().map(|(_, column)| column.as_str()).collect::<Vec<_>>().join(", "));
         let text = format!(
-            "the column list of table {table} in publication {name} lacks {columns}, so the copy does not get these values; publish \
-             them, or exclude them with column.exclude.list"
+            "the column list of table {table} in publication {name} lacks {columns}, so the copy does not get these values; \
+             exclude them with column.exclude.list"
         );
         findings.add("publication.name", Missing, text).kind(COLUMN_LIST).tables(&[table]);
     }
@@ -575,7 +614,8 @@ fn mirror(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 
 /// Finds the partitioned tables that cannot be enrolled, because the source may not change how partitions are published.
 fn partitioned_tables(config: &SourceConfig, facts: &Facts, has_run: bool, findings: &mut Findings) {
-    let is_by_partition = facts.publication.is_some_and(|state| !state.via_root) && !facts.owns_publication;
+    let is_by_partition =
+        facts.publication.is_some_and(|state| !state.via_root && !state.is_restricted) && !facts.owns_publication;
     let tables: Vec<_> = facts.tables.iter().filter(|table| table.is_partitioned).map(|table| &table.id).collect();
     if !config.enrolls_tables() || !is_by_partition || tables.is_empty() {
         return;

@@ -1,11 +1,16 @@
 //! What the source's role may do to each table, and the SQL with which it, or else an administrator, alters one.
 //!
 //! The source decides the same [`Alteration`]s whatever its role is. Only their SQL differs: a statement, or the call of an
-//! installed function.
+//! installed function. [`Access::publishing`] writes every statement that publishes a table, so that none of them widens what
+//! an administrator has restricted (invariant 16).
 
-use super::Installation;
+use super::{
+    Installation,
+    proposal::{self, Proposal},
+    template,
+};
 use crate::{
-    catalog::{Cause, TableId, Unwritable, number, publishing_stored, text},
+    catalog::{Cause, Entry, Listing, TableId, Unwritable, number, publishing_stored, text},
     config::{PublicationMode, SourceConfig},
     error::Result,
     net::{Sql, identifier, literal},
@@ -19,7 +24,7 @@ use std::collections::BTreeMap;
 const ACTION: &str = "the tables' privileges can't be read";
 
 /// A change to one table.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Alteration {
     /// Sets `REPLICA IDENTITY FULL`.
     FullIdentity(TableId),
@@ -37,6 +42,20 @@ impl Alteration {
     pub(crate) fn publishing(table: &TableId) -> Vec<Self> {
         vec![Self::Add(table.clone()), Self::Grant(table.clone())]
     }
+}
+
+/// A statement that publishes tables. It omits those that inherit from them, which may be uncaptured and have no key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Publishing<'a> {
+    /// Creates the publication with these `tables`, or else for all tables.
+    Create {
+        tables: Option<&'a [&'a TableId]>,
+        via_root: bool,
+        has_stored: bool,
+    },
+    Add(&'a [&'a TableId]),
+    /// Adds a table that waits, as [`Access::propose`] has decided. Only an administrator runs it.
+    Proposed(&'a TableId),
 }
 
 /// A table that the role does not own, may not read, or alters through the functions.
@@ -66,6 +85,11 @@ pub(crate) struct Access {
     /// Whether the source publishes tables through installed functions.
     calls_functions: bool,
     tables: BTreeMap<TableId, TableAccess>,
+    /// The publication's entries; `None` if it does not exist.
+    pub listing: Option<Listing>,
+    /// Whether an administrator has restricted the publication. A task also remembers that of a dropped one.
+    pub is_restricted: bool,
+    proposals: BTreeMap<TableId, Proposal>,
 }
 
 impl Access {
@@ -79,6 +103,9 @@ impl Access {
             is_foreign: false,
             calls_functions: false,
             tables: BTreeMap::new(),
+            listing: None,
+            is_restricted: false,
+            proposals: BTreeMap::new(),
         }
     }
 
@@ -91,9 +118,10 @@ impl Access {
             literal(&access.publication)
         );
         let plain = tables_query("false", "false");
-        let (installation, row, mut tables) = tokio::try_join!(
+        let (installation, listing, row, mut tables) = tokio::try_join!(
             biased;
             Installation::load(sql, &access.publication),
+            Listing::load(sql, &access.publication),
             sql.row(ACTION, &of_role),
             sql.rows(ACTION, &plain),
         )?;
@@ -122,7 +150,38 @@ impl Access {
                 .tables
                 .insert(id, TableAccess { oid, is_owned, has_usage, may_select, is_accepted, is_alterable, root });
         }
-        Ok(Self { installation, ..access })
+
+        let is_restricted = listing.as_ref().is_some_and(Listing::is_restricted);
+        Ok(Self { installation, listing, is_restricted, ..access })
+    }
+
+    /// Decides how an administrator can publish the tables with these OIDs, which a restricted publication lacks.
+    pub(crate) async fn propose(&mut self, sql: &Sql, oids: &[u32]) -> Result<()> {
+        if let Some(listing) = self.listing.as_ref().filter(|listing| listing.is_restricted() && !oids.is_empty()) {
+            self.proposals = Box::pin(proposal::load(sql, &self.publication, listing, oids)).await?;
+        }
+        Ok(())
+    }
+
+    /// The tables that were added to the publication by name, with their OIDs.
+    pub(crate) fn members(&self) -> impl Iterator<Item = (u32, &Entry)> {
+        self.listing.iter().flat_map(Listing::members)
+    }
+
+    /// Whether the source calls functions that know about restrictions.
+    fn has_marking_functions(&self) -> bool {
+        self.calls_functions && self.installation.usable_functions().is_some_and(|it| it.marks_restriction)
+    }
+
+    /// The SQL with which the source marks its publication as restricted, if it may.
+    pub(crate) fn marking(&self) -> Option<String> {
+        if !self.is_foreign {
+            Some(format!("DO {};", literal(&template::marking(&self.publication, "true"))))
+        } else if self.has_marking_functions() {
+            Some(format!("SELECT {}.mark_restricted();", self.installation.schema))
+        } else {
+            None
+        }
     }
 
     /// Whether a migration has given the name of the table `oid` to another one, which may be excluded (invariant 16).
@@ -150,13 +209,13 @@ impl Access {
         let schema = &table.schema;
         format!(
             "; the functions of `levada prepare` accept only tables of their schemas that belong to no extension, so for the new \
-             tables of {schema}, run its script again with a further --schema"
+             tables of {schema}, run its script again with a further --schema or --schema-pattern"
         )
     }
 
     /// Whether the source can add a table to its publication, as far as the catalog shows.
     fn may_add(&self, table: &TableId) -> bool {
-        self.delegates(table) || self.owns(table)
+        !self.is_restricted && (self.delegates(table) || self.owns(table))
     }
 
     /// Whether the source needs an administrator for a table that belongs to its publication in this way.
@@ -181,7 +240,19 @@ impl Access {
     /// Whether `replica.identity.autoset.keyless` applies to a table or partition.
     pub(crate) fn identifies(&self, config: &SourceConfig, one: &Unwritable) -> bool {
         let is_keyless = one.cause == Cause::NoIdentity && one.needs_full && !one.has_spare_key;
-        is_keyless && self.owns(&one.table) && self.owns(&one.part) && !config.autoset().matches(&one.part.to_string())
+        let is_owned = self.owns(&one.table) && self.owns(&one.part);
+        is_owned
+            && ((is_keyless && !config.autoset().matches(&one.part.to_string())) || self.covers_filter(config, one))
+    }
+
+    /// Whether the source can give a table or partition the `REPLICA IDENTITY FULL` that its row filter needs.
+    pub(crate) fn covers_filter(&self, config: &SourceConfig, one: &Unwritable) -> bool {
+        let may_alter = if self.delegates(&one.part) {
+            self.has_marking_functions()
+        } else {
+            self.tables.get(&one.part).is_none_or(|table| table.is_owned)
+        };
+        one.cause == Cause::RowFilter && one.needs_full && may_alter && !config.autoset().matches(&one.part.to_string())
     }
 
     /// Who runs a script that publishes these tables, worded to follow "run as". It must own them and the publication.
@@ -189,9 +260,11 @@ impl Access {
         if tables.all(|table| self.owns(table)) { THEIR_OWNER } else { self.provider.administrator() }
     }
 
-    /// Whether the source can remove a table from its publication.
+    /// Whether the source can remove a table from its publication. Old functions would lose its restriction without a trace.
     pub(crate) fn may_remove(&self, table: &TableId) -> bool {
-        !self.is_foreign || self.tables.get(table).is_some_and(|table| table.is_accepted)
+        let is_restricted = |oid: u32| self.listing.as_ref()?.entries.get(&oid).map(Entry::is_restricted);
+        let is_safe = |table: &TableAccess| self.has_marking_functions() || is_restricted(table.oid) != Some(true);
+        !self.is_foreign || self.tables.get(table).is_some_and(|table| table.is_accepted && is_safe(table))
     }
 
     /// Whether the role may read a table.
@@ -210,6 +283,8 @@ impl Access {
         let sql = |alteration: &Alteration| {
             let (function, table, is_delegated) = match alteration {
                 Alteration::FullIdentity(table) => ("set_full_identity", table, self.delegates(table)),
+                // Old functions would add it all the same.
+                Alteration::Add(_) if self.is_restricted => return Vec::new(),
                 Alteration::Add(table) | Alteration::StoredColumns(table) => {
                     ("add_table", table, self.delegates(table))
                 }
@@ -236,8 +311,11 @@ impl Access {
     pub(crate) fn request(&self, table: &TableId, mut fixes: Vec<String>, alterations: &[Alteration]) -> Vec<Remedy> {
         let mut rest = Vec::new();
         for alteration in alterations {
-            let statements = if matches!(alteration, Alteration::FullIdentity(_)) { &mut fixes } else { &mut rest };
-            statements.extend(self.statements(alteration));
+            match alteration {
+                Alteration::FullIdentity(_) => fixes.extend(self.statements(alteration)),
+                Alteration::Add(id) if self.is_restricted => rest.extend(self.publishing(Publishing::Proposed(id))),
+                _ => rest.extend(self.statements(alteration)),
+            }
         }
 
         let is_for_owner = rest.is_empty() || self.owns(table);
@@ -268,6 +346,52 @@ impl Access {
         Some(problem)
     }
 
+    /// Reports a table that a restricted publication lacks. `parts` has those of its partitions that are unwritable, or itself.
+    pub(crate) fn waiting(&self, table: &TableId, parts: &[&Unwritable]) -> TableProblem {
+        let proposal = self.proposals.get(table).unwrap_or(&Proposal::Unknown);
+        let fixes = match proposal {
+            Proposal::Whole => parts.iter().map(|part| part.fix()).collect(),
+            Proposal::Repeated { lacking, .. } if parts.iter().all(|part| lacking.contains(&part.part)) => {
+                Some(lacking.iter().flat_map(|id| self.statements(&Alteration::FullIdentity(id.clone()))).collect())
+            }
+            _ => None,
+        };
+
+        let by_hand = "An administrator has to add it with the row filter and column list that it needs";
+        let advice = match (proposal, &fixes) {
+            (Proposal::Whole, Some(_)) => {
+                "The SQL has no row filter or column list, so check that all of it may leave the database".to_owned()
+            }
+            (_, Some(_)) => {
+                "The SQL repeats the row filter and column list of its namesakes in other schemas".to_owned()
+            }
+            (Proposal::Ambiguous, None) => {
+                format!("Its namesakes in other schemas are restricted differently. {by_hand}")
+            }
+            (Proposal::Unknown, None) => format!("It may have had a restriction that is no longer known. {by_hand}"),
+            (_, None) => format!("Its updates would fail without another replica identity. {by_hand}"),
+        };
+        let cause =
+            format!("not captured, because Levada adds no table to the restricted publication {}", self.publication);
+
+        let mut diagnostic = Diagnostic::degraded(format!("table {table} is {cause}. {advice}"))
+            .with_kind(DiagnosticKind::TABLE_NOT_CAPTURED)
+            .with_table(table.to_string());
+        if let Some(fixes) = fixes {
+            diagnostic.remedies = self.request(table, fixes, &Alteration::publishing(table));
+        }
+        TableProblem { diagnostic, plural: Some(format!("are {cause}. This holds for each of them: {advice}")) }
+    }
+
+    /// The message for a missing publication whose predecessor was restricted.
+    pub(crate) fn missing_restricted(&self) -> String {
+        format!(
+            "publication {} does not exist, and Levada does not create it, because the source's last one was restricted; \
+             have an administrator create it with the row filters, column lists and exceptions that it needs",
+            self.publication
+        )
+    }
+
     /// Reports a table that the role may not read, and cannot grant itself.
     pub(crate) fn unreadable(&self, table: &TableId) -> Option<TableProblem> {
         if self.may_read(table) || self.delegates(table) {
@@ -283,12 +407,51 @@ impl Access {
         Some(TableProblem { diagnostic, plural: Some(format!("are published, but role {role} may not read them")) })
     }
 
+    /// The statement that publishes tables. `None` if it has none to add, or could widen a restricted publication.
+    pub(crate) fn publishing(&self, statement: Publishing<'_>) -> Option<String> {
+        let publication = identifier(&self.publication);
+        let only = |table: &TableId| format!("ONLY {}", table.quoted());
+        let list = |tables: &[&TableId]| tables.iter().map(|table| only(table)).collect::<Vec<_>>().join(", ");
+
+        let added = match statement {
+            Publishing::Proposed(table) => match self.proposals.get(table)? {
+                Proposal::Whole => only(table),
+                Proposal::Repeated { rows, columns, .. } => {
+                    only(table) + &restricting(rows.as_deref(), columns.as_deref())
+                }
+                Proposal::Ambiguous | Proposal::Unfit | Proposal::Unknown => return None,
+            },
+            _ if self.is_restricted => return None,
+            Publishing::Add([]) => return None,
+            Publishing::Add(tables) => list(tables),
+            Publishing::Create { tables, via_root, has_stored } => {
+                let scope = match tables {
+                    None => " FOR ALL TABLES".to_owned(),
+                    Some([]) => String::new(),
+                    Some(tables) => format!(" FOR TABLE {}", list(tables)),
+                };
+
+                let mut options = Vec::new();
+                options.extend(via_root.then_some("publish_via_partition_root = true"));
+                options.extend(has_stored.then_some("publish_generated_columns = stored"));
+                let with = if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) };
+
+                return Some(format!("CREATE PUBLICATION {publication}{scope}{with};"));
+            }
+        };
+        Some(format!("ALTER PUBLICATION {publication} ADD TABLE {added};"))
+    }
+
     fn statements(&self, alteration: &Alteration) -> Vec<String> {
         let (publication, role) = (identifier(&self.publication), identifier(&self.role));
         match alteration {
             Alteration::FullIdentity(id) => vec![format!("ALTER TABLE ONLY {} REPLICA IDENTITY FULL;", id.quoted())],
-            Alteration::Add(id) => vec![format!("ALTER PUBLICATION {publication} ADD TABLE ONLY {};", id.quoted())],
-            Alteration::Remove(id) => vec![format!("ALTER PUBLICATION {publication} DROP TABLE ONLY {};", id.quoted())],
+            Alteration::Add(id) => Vec::from_iter(self.publishing(Publishing::Add(&[id]))),
+            // The table's restriction disappears with its entry, so it is recorded first.
+            Alteration::Remove(id) => vec![
+                format!("DO {};", literal(&template::marking(&self.publication, "false"))),
+                format!("ALTER PUBLICATION {publication} DROP TABLE ONLY {};", id.quoted()),
+            ],
             Alteration::StoredColumns(_) => vec![publishing_stored(&self.publication)],
             Alteration::Grant(id) => {
                 let Some(table) = self.tables.get(id) else { return Vec::new() };
@@ -299,6 +462,14 @@ impl Access {
             }
         }
     }
+}
+
+/// The column list and the row filter that follow a table's name.
+fn restricting(rows: Option<&str>, columns: Option<&[String]>) -> String {
+    let list = |names: &[String]| names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
+    let columns = columns.map(|names| format!(" ({})", list(names)));
+    let rows = rows.map(|condition| format!(" WHERE ({condition})"));
+    columns.into_iter().chain(rows).collect()
 }
 
 /// A statement that fails if a partition of this table has no replica identity (invariant 14).

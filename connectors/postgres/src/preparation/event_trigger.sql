@@ -164,7 +164,8 @@ BEGIN
 END
 $levada$;
 
--- Repairs the tables that a statement has changed. The settings keep all queries on indexes, whatever the catalog's statistics say.
+-- Repairs the tables that a statement has changed, and records a restriction of the publication.
+-- The settings keep all queries on indexes, whatever the catalog's statistics say.
 CREATE OR REPLACE FUNCTION {{schema}}.keep_writable() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms'
 SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $levada$
@@ -196,6 +197,15 @@ BEGIN
 
     IF relations <> '{}' THEN
         PERFORM {{schema}}.repair_identities(relations);
+    END IF;
+
+    IF TG_EVENT <> 'sql_drop' AND TG_TAG IN ('ALTER PUBLICATION', 'CREATE PUBLICATION') AND NOT {{schema}}.exposes_privileges() THEN
+        -- A failure must not undo the repairs.
+        BEGIN
+            PERFORM {{schema}}.record_restriction(false);
+        EXCEPTION WHEN OTHERS THEN
+            RAISE WARNING 'the restriction of publication % is not recorded in its comment: %', {{publication}}, SQLERRM;
+        END;
     END IF;
 EXCEPTION WHEN OTHERS THEN
     RAISE WARNING 'the event trigger of schema {{schema}} has failed: %', SQLERRM;

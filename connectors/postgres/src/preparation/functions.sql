@@ -24,9 +24,8 @@ BEGIN
 END
 $levada$;
 
--- Fails unless the session is the role's, the table is accepted, and it `is_as_expected`. A statement finds its table by name, and
--- an owner can rename tables meanwhile. So each function also calls this afterwards, with the effect that its statement must have had.
-CREATE OR REPLACE FUNCTION {{schema}}.require(relation regclass, is_as_expected bool DEFAULT true) RETURNS void
+-- Fails unless the session is the role's, and no other code can get this role's privileges through it.
+CREATE OR REPLACE FUNCTION {{schema}}.require_caller() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $levada$
 BEGIN
     -- A restore without privileges lets every role execute functions.
@@ -34,7 +33,17 @@ BEGIN
         RAISE insufficient_privilege USING MESSAGE = format('only role %I may call this function', {{role}});
     ELSIF {{schema}}.exposes_privileges() THEN
         RAISE insufficient_privilege USING MESSAGE = 'call this function in a session that has had no temporary objects';
-    ELSIF NOT {{schema}}.accepts(relation) THEN
+    END IF;
+END
+$levada$;
+
+-- Also fails unless the table is accepted, and it `is_as_expected`. A statement finds its table by name, and an owner can
+-- rename tables meanwhile. So each function also calls this afterwards, with the effect that its statement must have had.
+CREATE OR REPLACE FUNCTION {{schema}}.require(relation regclass, is_as_expected bool DEFAULT true) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $levada$
+BEGIN
+    PERFORM {{schema}}.require_caller();
+    IF NOT {{schema}}.accepts(relation) THEN
         RAISE insufficient_privilege USING MESSAGE = format('the functions in schema {{schema}} do not accept %s', relation);
     ELSIF is_as_expected IS NOT TRUE THEN
         RAISE serialization_failure USING MESSAGE = format('table %s was changed concurrently', relation);
@@ -45,8 +54,17 @@ $levada$;
 CREATE OR REPLACE FUNCTION {{schema}}.is_listed(relation regclass) RETURNS bool
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $levada$
     SELECT EXISTS (
-        SELECT FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid
-        WHERE p.pubname = {{publication}} AND r.prrelid = relation)
+        SELECT FROM pg_publication p JOIN {{entries}} r ON r.prpubid = p.oid
+        WHERE p.pubname = {{publication}} AND r.prrelid = relation AND NOT r.prexcept)
+$levada$;
+
+-- The source calls this once it has seen a row filter, a column list or EXCEPT. No function removes the mark.
+CREATE OR REPLACE FUNCTION {{schema}}.mark_restricted() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $levada$
+BEGIN
+    PERFORM {{schema}}.require_caller();
+    PERFORM {{schema}}.record_restriction(true);
+END
 $levada$;
 
 CREATE OR REPLACE FUNCTION {{schema}}.add_table(relation regclass) RETURNS void
@@ -70,6 +88,12 @@ BEGIN
     EXECUTE format('ALTER PUBLICATION %I ADD TABLE ONLY %s', {{publication}}, relation);
     PERFORM {{schema}}.require(relation, {{schema}}.is_listed(relation));
 
+    -- The publication is locked now, so this also sees a restriction that has just been committed.
+    IF (SELECT {{is_restricted}} FROM pg_publication p WHERE pubname = {{publication}}) THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = format('publication %I is restricted, so only an administrator adds table %s', {{publication}}, relation);
+    END IF;
+
     -- A migration may have dropped a key since the caller's check. The table is locked now.
     IF EXISTS (
         SELECT FROM unnest({{schema}}.tree(relation::oid)) part JOIN pg_class c ON c.oid = part
@@ -92,6 +116,8 @@ BEGIN
         RETURN;
     END IF;
 
+    -- The table's row filter and column list disappear with its entry.
+    PERFORM {{schema}}.record_restriction(false);
     EXECUTE format('ALTER PUBLICATION %I DROP TABLE ONLY %s', {{publication}}, relation);
     PERFORM {{schema}}.require(relation, NOT {{schema}}.is_listed(relation));
 END
@@ -100,8 +126,9 @@ $levada$;
 CREATE OR REPLACE FUNCTION {{schema}}.set_full_identity(relation regclass) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $levada$
 DECLARE
-    -- Only a mirror and replica.identity.autoset.values need FULL on a table that has another identity.
-    may_replace CONSTANT bool := {{replaces_identities}};
+    -- Only a mirror, replica.identity.autoset.values and a row filter need FULL on a table that has another identity.
+    may_replace CONSTANT bool := {{replaces_identities}}
+        OR EXISTS (SELECT FROM {{schema}}.publications(relation::oid) WHERE publication = {{publication}} AND has_row_filter);
     awaits_partitions CONSTANT bool := (SELECT relkind = 'p' FROM pg_class WHERE oid = relation)
         AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = relation);
 BEGIN

@@ -39,6 +39,8 @@ pub(crate) struct Functions {
     pub is_callable: bool,
     /// Whether the publication exists, and their owner may alter it.
     pub may_publish: bool,
+    /// Whether they record and respect a restriction of the publication. Those of 0.5.0 and 0.6.0 do not.
+    pub marks_restriction: bool,
 }
 
 /// The event trigger that keeps published tables writable.

@@ -6,7 +6,7 @@ WITH trusted AS (
     SELECT p.oid, proname, prosecdef, proowner, substring(prosrc FROM '-- revision (\w+)') AS revision, nspowner, n.oid AS namespace
     FROM pg_namespace n JOIN pg_proc p ON p.pronamespace = n.oid
     WHERE n.nspname = '{{schema}}' AND p.proname IN
-        ('accepts', 'add_table', 'remove_table', 'set_full_identity', 'grant_select', 'keep_writable')
+        ('accepts', 'add_table', 'remove_table', 'set_full_identity', 'grant_select', 'mark_restricted', 'keep_writable')
 ), callable AS (
     SELECT * FROM own WHERE proname <> 'keep_writable'
 )
@@ -15,8 +15,11 @@ SELECT json_build_object(
         -- A function without SECURITY DEFINER would run with the caller's privileges, so none is called.
         SELECT json_build_object('owner', pg_get_userbyid(proowner), 'revision', revision,
             'is_callable', proowner IN (TABLE trusted) AND nspowner IN (TABLE trusted)
-                AND has_schema_privilege(namespace, 'USAGE') AND (SELECT count(*) = 5 AND count(DISTINCT proname) = 5
+                AND has_schema_privilege(namespace, 'USAGE') AND (SELECT count(*) = count(DISTINCT proname)
+                -- Earlier releases do not install mark_restricted.
+                AND count(*) FILTER (WHERE proname <> 'mark_restricted') = 5
                 AND bool_and(prosecdef AND proowner = a.proowner AND has_function_privilege(oid, 'EXECUTE')) FROM callable),
+            'marks_restriction', EXISTS (SELECT FROM callable WHERE proname = 'mark_restricted'),
             'may_publish', EXISTS (
                 SELECT FROM pg_publication WHERE pubname = {{publication}} AND pg_has_role(proowner, pubowner, 'USAGE')))
         FROM callable a WHERE proname = 'accepts' LIMIT 1),

@@ -5,10 +5,11 @@
 
 mod access;
 mod installation;
+mod proposal;
 mod script;
 mod selection;
 mod template;
 
-pub(crate) use access::{Access, Alteration};
+pub(crate) use access::{Access, Alteration, Publishing};
 pub(crate) use installation::{Installation, Part};
 pub(crate) use script::script;

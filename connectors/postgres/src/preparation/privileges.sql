@@ -22,7 +22,7 @@ BEGIN
 
     FOR callable IN
         SELECT oid FROM pg_proc WHERE pronamespace = namespace
-            AND proname IN ('accepts', 'add_table', 'remove_table', 'set_full_identity', 'grant_select')
+            AND proname IN ('accepts', 'add_table', 'remove_table', 'set_full_identity', 'grant_select', 'mark_restricted')
     LOOP
         EXECUTE format('GRANT USAGE ON SCHEMA {{schema}} TO %I', reader);
         EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %I', callable, reader);

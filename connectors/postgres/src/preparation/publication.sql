@@ -51,3 +51,8 @@ BEGIN
     END IF;
 END
 $levada$;
+
+-- A row filter, a column list or EXCEPT is recorded in its comment, so that no table is added to it later.
+DO $levada$
+{{marking}}
+$levada$;

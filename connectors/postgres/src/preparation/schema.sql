@@ -48,7 +48,7 @@ BEGIN
 END
 $levada$;
 
--- The publications that send a table's updates or deletes. Columns of later versions are read through JSON.
+-- The publications that send a table's updates or deletes. A column of a later version is read through JSON.
 CREATE OR REPLACE FUNCTION {{schema}}.publications(relation oid)
 RETURNS TABLE (publication name, has_column_list bool, has_row_filter bool, omits_stored bool)
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $levada$
@@ -62,10 +62,9 @@ BEGIN
     END IF;
 
     RETURN QUERY
-        SELECT p.pubname, to_jsonb(r) ->> 'prattrs' IS NOT NULL, to_jsonb(r) ->> 'prqual' IS NOT NULL,
-            to_jsonb(p) ->> 'pubgencols' = 'n'
-        FROM pg_publication p LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = ANY (lineage)
-        WHERE (p.pubupdate OR p.pubdelete) AND (p.puballtables OR r.oid IS NOT NULL OR p.oid = ANY (by_schema));
+        SELECT p.pubname, r.prattrs IS NOT NULL, r.prqual IS NOT NULL, to_jsonb(p) ->> 'pubgencols' = 'n'
+        FROM pg_publication p LEFT JOIN {{entries}} r ON r.prpubid = p.oid AND r.prrelid = ANY (lineage)
+        WHERE (p.pubupdate OR p.pubdelete) AND r.prexcept IS NOT TRUE AND (p.puballtables OR r.oid IS NOT NULL OR p.oid = ANY (by_schema));
 END
 $levada$;
 
@@ -79,6 +78,12 @@ BEGIN
             SELECT FROM pg_attribute a WHERE a.attrelid = relation AND NOT a.attisdropped
                 AND (a.attgenerated = 'v' OR a.attgenerated = 's' AND p.omits_stored)));
 END
+$levada$;
+
+-- Records in the publication's comment that it is restricted, and which tables are.
+CREATE OR REPLACE FUNCTION {{schema}}.record_restriction(was_restricted bool) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $levada$
+{{marking_function}}
 $levada$;
 
 -- Whether a statement would fire another event trigger with this role's privileges, in a session with temporary objects.

@@ -5,6 +5,7 @@ use super::{
     template::{self, render},
 };
 use crate::{
+    catalog::{self, ENTRIES},
     config::{PublicationMode, SourceConfig, preset_defaults},
     quoting::literal,
     server_objects::is_placeholder,
@@ -26,7 +27,7 @@ pub(crate) fn script(stored: &Config, request: &Preparation) -> Result<String> {
     let (role, publication) = (&config.connection.user, &config.streaming.publication_name);
     let database = Some(&config.connection.dbname).filter(|name| !is_placeholder(name));
     let selection = selection(&config, &schemas)?;
-    for text in [role, publication].into_iter().chain(database).chain(schemas.names()).chain(selection.iter().flatten())
+    for text in [role, publication].into_iter().chain(database).chain(schemas.texts()).chain(selection.iter().flatten())
     {
         if text.contains(template::BODY_QUOTE) || text.contains(char::is_control) {
             return Err(ConnectorError::config(format!("{text:?} cannot be written in the script; use another name")));
@@ -45,6 +46,10 @@ pub(crate) fn script(stored: &Config, request: &Preparation) -> Result<String> {
         ("schema", schema.clone()),
         ("schemas", schemas.sql()),
         ("is_trusted", template::IS_TRUSTED.to_owned()),
+        ("entries", ENTRIES.to_owned()),
+        ("is_restricted", catalog::is_restricted()),
+        ("marking", template::marking(publication, "false")),
+        ("marking_function", template::marking(publication, "was_restricted")),
         ("replaces_identities", replaces_identities.to_string()),
     ];
 
@@ -93,21 +98,26 @@ fn parse(stored: &Config, request: &Preparation) -> Result<SourceConfig> {
 /// The schemas whose tables the functions accept. There are none without the functions.
 fn accepted_schemas(config: &SourceConfig, request: &Preparation) -> Result<Schemas> {
     if !request.functions {
-        return Ok(Schemas::Named(Vec::new()));
+        return Ok(Schemas::NONE);
     }
     if config.streaming.publication_mode != PublicationMode::Filtered {
         return Err(ConnectorError::config(
             "publication.autocreate.mode: the source would not call the functions; set it to filtered",
         ));
     }
-    Ok(if request.schemas.is_empty() { Schemas::of(config) } else { Schemas::Named(request.schemas.clone()) })
+
+    if request.schemas.is_empty() && request.schema_patterns.is_empty() {
+        Schemas::of(config)
+    } else {
+        Schemas::chosen(&request.schemas, &request.schema_patterns)
+    }
 }
 
 /// The conditions on the tables that the script publishes itself, if there can be any. Only the source knows which
 /// tables were excluded under a former name (invariant 16), so it gets all that the functions accept.
 fn selection(config: &SourceConfig, schemas: &Schemas) -> Result<Option<Vec<String>>> {
     let conditions = selection::conditions(config);
-    if matches!(schemas, Schemas::Named(names) if names.is_empty()) {
+    if matches!(schemas, Schemas::Chosen { names, patterns } if names.is_empty() && patterns.is_empty()) {
         return conditions.map(Some);
     }
 
@@ -124,21 +134,18 @@ fn header(config: &SourceConfig, request: &Preparation, schema: &str, schemas: &
         "service. It is one transaction, and can be run again.".to_owned(),
         String::new(),
         format!("It creates the role {role} and the publication {publication}, unless they exist."),
+        "It adds no table to a publication with a row filter, a column list or EXCEPT, and notes that in its comment.".to_owned(),
         "It sets no password; use psql's \\password for that.".to_owned(),
         "It gives the role BYPASSRLS, so that it reads all rows of its tables, unless an application may be using the role."
             .to_owned(),
     ];
 
     if request.functions {
-        let readable = match schemas {
-            Schemas::Named(names) => names.join(", "),
-            Schemas::All => "all, since the source captures all; --schema limits them".to_owned(),
-        };
         lines.extend([
             String::new(),
             format!("It installs functions in the schema {schema}, which run with your privileges. Through them, the"),
             "source publishes tables, sets REPLICA IDENTITY FULL, and grants its role access.".to_owned(),
-            format!("THE ROLE CAN THEN READ ANY TABLE IN THESE SCHEMAS: {readable}"),
+            format!("THE ROLE CAN THEN READ ANY TABLE IN THESE SCHEMAS: {}", schemas.description()),
         ]);
     }
     if request.event_trigger {
@@ -171,11 +178,25 @@ mod tests {
         let request = Preparation { functions: true, ..Preparation::default() };
         for (keys, schemas) in [
             ("", "all, since the source captures all; --schema limits them"),
-            ("schema.exclude.list=a", "public"),
-            ("schema.include.list=b,a,tenant_.*", "a, b"),
+            ("schema.include.list=b,a,tenant_.*", "a, b, all that match tenant_.*"),
+            ("schema.include.list=.* table.include.list=a.t", "a"),
             (r"table.include.list=a.t,b\.t.*,c[.]t,(?-i:D\.t),.*\.t", "D, a, b, c"),
         ] {
             assert!(printed(keys, &request).unwrap().contains(&format!("SCHEMAS: {schemas}\n")), "{keys}");
+        }
+    }
+
+    #[test]
+    fn no_schema_is_guessed() {
+        let functions = Preparation { functions: true, ..Preparation::default() };
+        let with = |pattern: &str| Preparation { schema_patterns: vec![pattern.to_owned()], ..functions.clone() };
+
+        for keys in ["schema.exclude.list=a", r"table.include.list=t\d+\.bills", r"schema.include.list=\p{L}+"] {
+            assert!(printed(keys, &functions).unwrap_err().message.contains("--schema-pattern"), "{keys}");
+            assert!(printed(keys, &with("t[0-9]+")).unwrap().contains("SCHEMAS: all that match t[0-9]+\n"), "{keys}");
+        }
+        for pattern in [r"\p{L}", "a)|(b", r"a$levada$"] {
+            assert!(printed("", &with(pattern)).is_err(), "{pattern}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::{
     config::{SYSTEM_TABLES, SourceConfig},
+    pattern::check_pattern,
     provider::Provider,
     quoting::literal,
 };
@@ -44,59 +45,114 @@ pub(super) fn conditions(config: &SourceConfig) -> Result<Vec<String>> {
 
 /// The schemas whose tables the functions accept.
 pub(super) enum Schemas {
-    /// These, or none without the functions.
-    Named(Vec<String>),
+    /// Those with these `names`, and those that match these `patterns`, also future ones.
+    Chosen { names: Vec<String>, patterns: Vec<String> },
     /// All but those of the server and of a managed service, also future ones.
     All,
 }
 
 impl Schemas {
-    /// All if the source captures all. An exclude list may be meant to keep the role out of a schema.
-    pub(super) fn of(config: &SourceConfig) -> Self {
-        let includes = config.selection.schema_include.is_some() || config.capture.table_include.is_some();
-        if includes || config.excludes_tables() { Self::Named(named_schemas(config)) } else { Self::All }
+    /// None, as without the functions.
+    pub(super) const NONE: Self = Self::Chosen { names: Vec::new(), patterns: Vec::new() };
+
+    /// Those that a user has chosen.
+    pub(super) fn chosen(names: &[String], patterns: &[String]) -> Result<Self> {
+        let patterns: Vec<_> = patterns.iter().map(|pattern| pattern.trim().to_owned()).collect();
+        for pattern in &patterns {
+            check_pattern(pattern).map_err(|reason| ConnectorError::config(format!("--schema-pattern: {reason}")))?;
+            if !is_portable(pattern) {
+                return Err(ConnectorError::config(format!("--schema-pattern: {}", unportable(pattern))));
+            }
+        }
+        Ok(Self::Chosen { names: names.to_vec(), patterns })
     }
 
-    pub(super) fn names(&self) -> &[String] {
-        match self {
-            Self::Named(names) => names,
-            Self::All => &[],
+    /// All if the source captures all, and otherwise those of its include lists. Nothing is guessed, because a list may
+    /// be meant to keep the role out of a schema.
+    pub(super) fn of(config: &SourceConfig) -> Result<Self> {
+        let schemas = config.selection.schema_include.as_deref();
+        let tables = config.capture.table_include.as_deref();
+        if schemas.is_none() && tables.is_none() && !config.excludes_tables() {
+            return Ok(Self::All);
         }
+
+        let mut names = Vec::new();
+        let mut patterns = Vec::new();
+        for pattern in schemas.unwrap_or_default().iter().map(|pattern| pattern.trim()) {
+            match plain_text(without_flag(pattern)) {
+                Some(name) => names.push(name),
+                None => patterns.extend(is_portable(pattern).then(|| pattern.to_owned())),
+            }
+        }
+
+        // If each table's schema is named, those are narrower than any pattern.
+        let of_tables: Vec<_> = tables.unwrap_or_default().iter().map(|pattern| schema_of_table(pattern)).collect();
+        if !of_tables.is_empty() && of_tables.iter().all(Option::is_some) && !patterns.is_empty() {
+            names.clear();
+            patterns.clear();
+        }
+        if names.is_empty() && patterns.is_empty() {
+            names.extend(of_tables.into_iter().flatten());
+        }
+        if names.is_empty() && patterns.is_empty() {
+            return Err(ConnectorError::config(
+                "the configuration leaves out tables, and its lists do not say which schemas the functions may open to \
+                 the role; choose them with --schema or --schema-pattern",
+            ));
+        }
+
+        names.sort();
+        names.dedup();
+        Ok(Self::Chosen { names, patterns })
+    }
+
+    /// The names and the patterns.
+    pub(super) fn texts(&self) -> impl Iterator<Item = &String> {
+        let lists = match self {
+            Self::Chosen { names, patterns } => vec![names, patterns],
+            Self::All => Vec::new(),
+        };
+        lists.into_iter().flatten()
+    }
+
+    /// For the script's header.
+    pub(super) fn description(&self) -> String {
+        let Self::Chosen { names, patterns } = self else {
+            return "all, since the source captures all; --schema limits them".to_owned();
+        };
+
+        let matching = patterns.iter().map(|pattern| format!("all that match {pattern}"));
+        names.iter().cloned().chain(matching).collect::<Vec<_>>().join(", ")
     }
 
     /// An array that has the name of the schema `n` if that is accepted.
     pub(super) fn sql(&self) -> String {
-        if let Self::Named(names) = self {
+        let excluded: Vec<_> = Provider::schema_conditions("n.nspname").collect();
+        let is_of_user = format!("NOT (n.nspname ~ '^(pg_|information_schema$)' OR {})", excluded.join(" OR "));
+
+        let Self::Chosen { names, patterns } = self else {
+            return format!("ARRAY(SELECT n.nspname WHERE {is_of_user})");
+        };
+        if patterns.is_empty() {
             return array(names);
         }
 
-        let excluded: Vec<_> = Provider::schema_conditions("n.nspname").collect();
+        let name = "n.nspname::text COLLATE \"C\"";
+        let mut matches = matching_any(name, patterns);
+        if patterns.iter().any(|pattern| may_overlook(pattern, false)) {
+            matches = format!("{matches} AND {name} ~ '^[[:ascii:]]*$'");
+        }
         format!(
-            "ARRAY(SELECT n.nspname WHERE NOT (n.nspname ~ '^(pg_|information_schema$)' OR {}))",
-            excluded.join(" OR ")
+            "ARRAY(SELECT n.nspname WHERE n.nspname = ANY ({}::text[]) OR {matches} AND {is_of_user})",
+            array(names)
         )
     }
 }
 
-/// The schemas that the include lists name, or else `public`.
-fn named_schemas(config: &SourceConfig) -> Vec<String> {
-    let of_schemas = config.selection.schema_include.as_deref().unwrap_or_default().iter();
-    let mut names: Vec<_> = of_schemas.filter_map(|pattern| plain_text(without_flag(pattern))).collect();
-
-    if names.is_empty() {
-        let of_tables = config.capture.table_include.as_deref().unwrap_or_default().iter();
-        names.extend(of_tables.filter_map(|pattern| {
-            let (schema, _) = without_flag(pattern).split_once('.')?;
-            plain_text(schema.trim_end_matches(['\\', '[']))
-        }));
-    }
-    if names.is_empty() {
-        names.push("public".to_owned());
-    }
-
-    names.sort();
-    names.dedup();
-    names
+/// The schema that a pattern of `table.include.list` names, unless it may match several.
+fn schema_of_table(pattern: &str) -> Option<String> {
+    let (schema, _) = without_flag(pattern).split_once('.')?;
+    plain_text(schema.trim_end_matches(['\\', '[']))
 }
 
 /// An array of these strings.
@@ -113,12 +169,9 @@ fn matching(key: &str, column: &str, patterns: &[String]) -> Result<String> {
         if let Some(name) = case_sensitive(pattern).and_then(plain_text) {
             names.push(name);
         } else if is_portable(pattern) {
-            expressions.push(pattern);
+            expressions.push(pattern.to_owned());
         } else {
-            return Err(ConnectorError::config(format!(
-                "{key}: PostgreSQL's regular expressions differ from the pattern {pattern}; write it without flags, \
-                 nested classes and escapes other than \\d, \\s and \\w, or request the functions"
-            )));
+            return Err(ConnectorError::config(format!("{key}: {}, or request the functions", unportable(pattern))));
         }
     }
 
@@ -127,9 +180,22 @@ fn matching(key: &str, column: &str, patterns: &[String]) -> Result<String> {
         conditions.push(format!("{column} = ANY ({})", array(&names)));
     }
     if !expressions.is_empty() {
-        conditions.push(format!("{column} ~* {}", literal(&format!("^(?:{})$", expressions.join("|")))));
+        conditions.push(matching_any(column, &expressions));
     }
     Ok(conditions.join(" OR "))
+}
+
+/// The condition that one of these portable patterns matches all of `column`, in any case.
+fn matching_any(column: &str, patterns: &[String]) -> String {
+    format!("{column} ~* {}", literal(&format!("^(?:{})$", patterns.join("|"))))
+}
+
+/// The message for a pattern that is not portable.
+fn unportable(pattern: &str) -> String {
+    format!(
+        "PostgreSQL's regular expressions differ from the pattern {pattern}; write it without flags, nested classes and \
+         escapes other than \\d, \\s and \\w"
+    )
 }
 
 /// Whether PostgreSQL could select a name that a pattern rules out. The source's classes and cases cover Unicode, whereas

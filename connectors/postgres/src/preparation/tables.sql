@@ -1,13 +1,19 @@
 -- The tables that the configuration selects today. The role may read them, and they are published.
+-- A restricted publication gets no table, and the role gets only those that it has.
 DO $levada$
 DECLARE
     reader CONSTANT name := {{role}};
     publication pg_publication;
     settings jsonb;
+    is_restricted CONSTANT bool := (SELECT {{is_restricted}} FROM pg_publication p WHERE pubname = {{publication}});
+    published oid[];
     selected record;
 BEGIN
     SELECT * INTO STRICT publication FROM pg_publication WHERE pubname = {{publication}};
     settings := to_jsonb(publication);
+    IF is_restricted THEN
+        published := ARRAY(SELECT relid FROM pg_get_publication_tables(publication.pubname::text));
+    END IF;
 
     FOR selected IN
         SELECT c.oid, c.oid::regclass AS relation, c.relnamespace
@@ -18,6 +24,11 @@ BEGIN
             AND {{selection}}
         ORDER BY qualified
     LOOP
+        IF is_restricted AND selected.oid <> ALL (published) THEN
+            RAISE NOTICE 'table % is not published, because the publication is restricted', selected.relation;
+            CONTINUE;
+        END IF;
+
         IF NOT has_schema_privilege(reader, selected.relnamespace, 'USAGE') THEN
             EXECUTE format('GRANT USAGE ON SCHEMA %s TO %I', selected.relnamespace::regnamespace, reader);
         END IF;
@@ -27,7 +38,7 @@ BEGIN
             EXECUTE format('GRANT SELECT ON %s TO %I', selected.relation, reader);
         END IF;
 
-        CONTINUE WHEN publication.puballtables
+        CONTINUE WHEN is_restricted OR publication.puballtables
             OR EXISTS (SELECT FROM pg_publication_rel WHERE prpubid = publication.oid AND prrelid = selected.oid);
 
         -- PostgreSQL rejects the updates and deletes of a published table or partition without a usable replica identity.

@@ -1,5 +1,9 @@
 //! The SQL of the script's parts, and the name of the schema that they install. Pure.
 
+use crate::{
+    catalog::{self, ENTRIES, RESTRICTION_MARK, RESTRICTS},
+    quoting::literal,
+};
 use levada_connector_debezium::fingerprint;
 
 pub(super) const ROLE: &str = include_str!("role.sql");
@@ -10,6 +14,7 @@ pub(super) const SCHEMA: &str = include_str!("schema.sql");
 pub(super) const FUNCTIONS: &str = include_str!("functions.sql");
 pub(super) const EVENT_TRIGGER: &str = include_str!("event_trigger.sql");
 pub(super) const PRIVILEGES: &str = include_str!("privileges.sql");
+const RESTRICTION: &str = include_str!("restriction.sql");
 
 /// Whether the role `caller` may call the functions of the role `r`. Even a `SECURITY DEFINER` function can run code as its
 /// caller, such as an argument's default. So `r` must be able to act as `caller` anyway, or be an administrator beside a role
@@ -41,9 +46,22 @@ pub(super) fn render(template: &str, values: &[(&str, &str)]) -> String {
     text
 }
 
+/// A block of PL/pgSQL that records in a publication's comment that it is restricted, and which tables are. It does
+/// nothing for a role that does not own it. The expression `was_restricted` marks it even without such a table.
+pub(super) fn marking(publication: &str, was_restricted: &str) -> String {
+    let values = [
+        ("publication", &*literal(publication)),
+        ("was_restricted", was_restricted),
+        ("mark", &literal(RESTRICTION_MARK)),
+        ("entries", ENTRIES),
+        ("restricts", RESTRICTS),
+    ];
+    render(RESTRICTION.trim_end(), &values)
+}
+
 /// Identifies this release's text of [`FUNCTIONS`] or [`EVENT_TRIGGER`], with the functions that it calls.
 pub(super) fn revision(part: &str) -> String {
-    format!("{:016x}", fingerprint::of_text(&format!("{SCHEMA}{part}")))
+    format!("{:016x}", fingerprint::of_text(&format!("{SCHEMA}{RESTRICTION}{}{part}", catalog::is_restricted())))
 }
 
 /// The schema of a publication's functions. It needs no quotes, and differs for different publications.

@@ -178,8 +178,9 @@ impl Builder {
             has_full_identity: relation.identity == b'f' && info.is_some_and(|info| info.kind != b'p'),
             is_partitioned: info.is_some_and(|info| info.kind == b'p'),
             // A table that the catalog does not show may be partitioned, and `ONLY` would then hide all its rows.
-            reads_children: info
-                .is_none_or(|info| self.reads_children && !self.filters.left_out.hides_children(info.oid)),
+            reads_children: info.is_none_or(|info| {
+                self.reads_children && !info.published.omits_children && !self.filters.left_out.hides_children(info.oid)
+            }),
             labels: Labels::of(relation, types),
             ..self.assemble(relation, topic, &keys, columns, |_| {})
         }

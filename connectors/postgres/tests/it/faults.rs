@@ -175,7 +175,7 @@ fn a_dropped_publication_fails_the_task_with_the_fix() {
         server.sql("INSERT INTO t VALUES (2)");
         let error = failure(&mut run, &mut records);
         assert_eq!(error.kind, ErrorKind::Fatal, "{error:?}");
-        for words in ["dbz_publication", "CREATE PUBLICATION", "offsets"] {
+        for words in ["dbz_publication", "create it again as it was", "offsets"] {
             assert!(error.message.contains(words), "{error}");
         }
         assert_eq!(records.len(), 1);
@@ -206,7 +206,7 @@ fn an_unpublished_table_fails_the_task_and_a_dropped_one_is_reported() {
     server.sql("ALTER PUBLICATION dbz_publication DROP TABLE t; INSERT INTO t VALUES (2)");
     let error = failure(&mut run, &mut records);
     assert_eq!(error.kind, ErrorKind::Fatal, "{error:?}");
-    assert!(error.message.contains("ALTER PUBLICATION \"dbz_publication\" ADD TABLE \"public\".\"t\""), "{error}");
+    assert!(error.message.contains("\"public\".\"t\" is captured and not in publication dbz_publication"), "{error}");
     run.stop();
 }
 

@@ -119,7 +119,7 @@ fn missing_setup_is_reported_with_the_sql_to_run() {
     let text = reported(&[("publication.autocreate.mode", "disabled")]);
     assert!(text.contains("CREATE PUBLICATION"), "{text}");
     let text = reported(&[("database.user", "lowly")]);
-    assert!(text.contains(r#"CREATE PUBLICATION "dbz_publication" FOR TABLE "public"."t""#), "{text}");
+    assert!(text.contains(r#"CREATE PUBLICATION "dbz_publication" FOR TABLE ONLY "public"."t""#), "{text}");
     let text = reported(&[("database.dbname", "nowhere")]);
     assert!(text.contains("nowhere"), "{text}");
     let text = reported(&[("table.include.list", "public.none"), ("publication.autocreate.mode", "filtered")]);

@@ -32,6 +32,7 @@ mod ranges;
 mod redaction;
 mod reselect;
 mod restart;
+mod restrictions;
 mod security;
 mod server;
 mod signals;

@@ -90,7 +90,7 @@ fn the_tables_of_supabase_are_left_out_unless_a_list_names_them() {
     assert_eq!(server.validate(&[ADMIN, FILTERED, ("schema.include.list", ".*")]), []);
 
     let asked = report(&server, &[ADMIN, FILTERED, ("table.include.list", "auth.users")]);
-    assert!(asked.contains("FOR TABLE \"auth\".\"users\""), "{asked}");
+    assert!(asked.contains("FOR TABLE ONLY \"auth\".\"users\""), "{asked}");
 }
 
 #[levada_server_test::needs_server]

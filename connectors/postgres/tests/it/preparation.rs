@@ -33,7 +33,7 @@ fn prepared(server: Server, tables: &str, has_options: bool) -> Server {
 
 fn script(server: &Server, has_options: bool) -> String {
     let schemas = vec!["public".to_owned(), "later".to_owned()];
-    let request = Preparation { functions: has_options, event_trigger: has_options, schemas, role: None };
+    let request = Preparation { functions: has_options, event_trigger: has_options, schemas, ..Preparation::default() };
     MirrorSource.preparation(&server.config(&KEYS), &request).unwrap().unwrap()
 }
 
@@ -314,7 +314,7 @@ fn the_administrator_of_a_managed_service_can_run_the_script() {
          SET ROLE admin; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); ALTER TABLE t ENABLE ROW LEVEL SECURITY;
          CREATE ROLE reader LOGIN; GRANT CREATE ON DATABASE d TO reader",
     );
-    let request = Preparation { functions: true, ..Preparation::default() };
+    let request = Preparation { functions: true, schemas: vec!["public".to_owned()], ..Preparation::default() };
     let script = MirrorSource.preparation(&server.config(&KEYS), &request).unwrap().unwrap();
 
     run_as(&server, "admin", &script).unwrap();

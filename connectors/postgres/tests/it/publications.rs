@@ -192,7 +192,7 @@ fn tables_that_the_publication_lacks_are_reported_until_somebody_adds_them() {
     run.poll_until(|run| !run.context.problems().is_empty());
     let problems = run.context.problems();
     let fix = problems[0].text.split_once("run: ").unwrap().1;
-    assert_eq!(fix, "ALTER PUBLICATION \"dbz_publication\" ADD TABLE \"public\".\"b\";");
+    assert_eq!(fix, "ALTER PUBLICATION \"dbz_publication\" ADD TABLE ONLY \"public\".\"b\";");
     server.sql(fix);
     run.poll_until(|run| run.context.problems().is_empty());
     server.sql("INSERT INTO b VALUES (1)");

@@ -1,6 +1,7 @@
 //! Watches the slot, the publication and the server's health in a separate session. It keeps running while the queue is
 //! full and during a snapshot.
 
+mod exceptions;
 mod hold;
 mod liveness;
 mod locks;

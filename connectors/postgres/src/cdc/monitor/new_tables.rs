@@ -1,19 +1,19 @@
 //! Adds new tables and newly attached partitions to a `filtered` publication while the task runs. Their changes are
 //! streamed from then on. A table is not added if the role lacks the permission, or if that would make its UPDATEs and
-//! DELETEs fail. The operator then gets the SQL to run.
+//! DELETEs fail. The operator then gets the SQL to run. A restricted publication gets no table at all.
 //!
 //! The default mode does the same with a publication that it has created. It also stops a table whose rows would be missing.
 
 use crate::{
     catalog::{self, Publication, TableId},
     cdc::{
-        server::{Published, set_replica_identities},
+        server::{Published, load_access, set_replica_identities},
         settings::Settings,
     },
     config::{GuardrailAction, PublicationMode},
     error::{Error, Result},
     net::Sql,
-    preparation::{Access, Alteration},
+    preparation::{Access, Alteration, Publishing},
     table_reports::{THEIR_OWNER, TableProblem, reports, reports_run_by, transaction},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, ErrorKind, Remedy};
@@ -96,9 +96,15 @@ impl NewTables {
         self.rejected.retain(|oid, _| missing.iter().any(|(missing, _)| missing == oid));
         let mut publisher = THEIR_OWNER;
         if !missing.is_empty() {
-            let access = Box::pin(Access::load(sql, &settings.config)).await?;
+            let access = load_access(settings, sql).await?;
             publisher = access.publisher(missing.iter().map(|(_, id)| id));
-            self.add(settings, sql, version, now, &missing, &access).await?;
+
+            if access.is_restricted {
+                // The doctor reports the tables that wait for an administrator.
+                self.rejected.clear();
+            } else {
+                self.add(settings, sql, version, now, &missing, &access).await?;
+            }
         }
         let problems = self.rejected.values().filter(|rejected| !rejected.is_streamed);
         settings
@@ -128,7 +134,7 @@ impl NewTables {
                 let problem = TableProblem { diagnostic, plural };
                 Rejected { problem, is_unwritable: false, owner, at: Instant::now(), is_streamed }
             };
-            let adding = transaction(&format!("{};", self.publication.adding(id)));
+            let Some(adding) = access.publishing(Publishing::Add(&[id])) else { continue };
             let parts: Vec<_> = unwritable.iter().filter(|one| one.oid == *oid).collect();
             if let Some(one) = parts.first()
                 && !(one.part == *id && identified(settings, sql, id).await)
@@ -136,7 +142,8 @@ impl NewTables {
             {
                 // A merged script takes each table's first remedy, which must not be the one that blocks writes.
                 let plural = one.fix().and(plural);
-                let problem = diagnostic.with_remedy(Remedy::sql("Where its rows are only ever inserted, run", adding));
+                let alternative = Remedy::sql("Where its rows are only ever inserted, run", transaction(&adding));
+                let problem = diagnostic.with_remedy(alternative);
                 self.reject(settings, *oid, Rejected { is_unwritable: true, ..rejected(problem, plural) });
                 continue;
             }
@@ -156,12 +163,7 @@ impl NewTables {
                 continue;
             }
             let publishing = Alteration::publishing(id);
-            let added = if access.delegates(id) {
-                self.publication.alter(sql, &access.own_sql(&publishing)).await
-            } else {
-                self.publication.add(sql, id).await
-            };
-            match added {
+            match self.publication.alter(sql, &access.own_sql(&publishing)).await {
                 // The partition was already streamed through its ancestor. It now stays published even if it is
                 // detached.
                 Ok(()) if is_streamed => drop(self.rejected.remove(oid)),

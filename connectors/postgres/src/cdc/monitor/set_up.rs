@@ -24,6 +24,7 @@ pub(crate) async fn examine(
 ) -> Result<()> {
     let mut facts =
         Facts { has_position: restart.position.is_some(), ..Facts::load(sql, &settings.config, filters).await? };
+    settings.restriction.apply(&mut facts.access);
     doctor::try_permissions(server, sql, &settings.config, &mut facts).await?;
 
     let masks = doctor::ineffective_masks(sql, &settings.raw, &facts, filters).await?;
@@ -42,7 +43,10 @@ pub(crate) async fn examine(
 
 /// Checks the setup of a running task.
 pub(super) async fn reexamine(settings: &Settings, sql: &Sql, filters: &Filters) -> Result<()> {
-    report(settings, &doctor::evaluate(&settings.config, &Facts::load(sql, &settings.config, filters).await?));
+    let mut facts = Facts::load(sql, &settings.config, filters).await?;
+    settings.restriction.apply(&mut facts.access);
+
+    report(settings, &doctor::evaluate(&settings.config, &facts));
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Checks the publication and its tables whenever the catalog has changed.
 
 use super::{
+    exceptions,
     locks::Locks,
     new_tables::NewTables,
     set_up::{SET_UP, examine_money, reexamine},
@@ -8,7 +9,7 @@ use super::{
 use crate::{
     catalog::{self, Holder, Publication, Revision, Revisions, revision_lifetime},
     cdc::{
-        server::{Change, Enrollment, Published, identify_keyless, report_children},
+        server::{Change, Enrollment, Published, identify_keyless, mark_restriction, report_children},
         settings::Settings,
         shared::Shared,
     },
@@ -97,6 +98,7 @@ impl Tables {
     ) -> Result<bool> {
         let (config, name) = (&settings.config, &settings.config.streaming.publication_name);
         let now = Published::load(sql, name, &self.filters).await?;
+        let is_restricted = Box::pin(mark_restriction(settings, sql)).await?;
         for change in now.compare(before, sql, name, &self.filters).await? {
             match change {
                 Change::Dropped(table) => settings.context.warn(&format!("captured table {table} was dropped")),
@@ -122,6 +124,7 @@ impl Tables {
         if self.additions.follows(&now) && !config.preset.is_mirror() {
             captured = Publication::new(&config.streaming).candidates(sql, version).await?;
             captured.retain(|(oid, id)| self.filters.table_with_id(*oid, &id.schema, &id.name));
+            captured.retain(|(oid, _)| !is_restricted || now.contains(*oid));
         }
         let is_identified =
             captured.is_empty() || Box::pin(identify_keyless(settings, sql, version, &captured)).await?;
@@ -132,6 +135,7 @@ impl Tables {
             self.additions.follow(settings, sql, version, &now, &captured).await?;
         }
         report_children(settings, sql, &self.filters).await?;
+        Box::pin(exceptions::report(settings, sql, version, &now, is_restricted)).await?;
         self.report_blocked_writes(settings, sql, version).await?;
         Ok(is_identified)
     }

@@ -136,10 +136,20 @@ impl<'a> Database<'a> {
         if self.sql.is_closed() { self.reconnect().await } else { Ok(()) }
     }
 
-    /// The OID and name of every captured table.
-    pub(crate) async fn captured(&self, filters: &Filters) -> Result<Vec<(u32, TableId)>> {
+    /// The OID and name of every table that the filters select.
+    pub(super) async fn selected(&self, filters: &Filters) -> Result<Vec<(u32, TableId)>> {
         let mut tables = self.publication.candidates(&self.sql, self.version).await?;
         tables.retain(|(oid, id)| filters.table_with_id(*oid, &id.schema, &id.name));
+        Ok(tables)
+    }
+
+    /// The OID and name of every captured table. No table outside a restricted publication is one (invariant 16).
+    pub(crate) async fn captured(&self, filters: &Filters) -> Result<Vec<(u32, TableId)>> {
+        let mut tables = self.selected(filters).await?;
+        let oids: Vec<_> = tables.iter().map(|(oid, _)| *oid).collect();
+        let withheld = self.publication.withheld(&self.sql, self.version, &oids).await?.unwrap_or_default();
+        tables.retain(|(oid, _)| !withheld.contains(oid));
+
         let config = &self.config.capture;
         let max = usize::try_from(config.max_tables).unwrap_or(0);
         if max > 0 && tables.len() > max && config.max_tables_action == GuardrailAction::Fail {

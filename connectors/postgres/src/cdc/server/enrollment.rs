@@ -2,12 +2,14 @@
 //!
 //! A mirror gives a table `REPLICA IDENTITY FULL` before it is published, and as soon as a published one loses its key, even if it is no
 //! longer captured. A table that stays unwritable is removed from a `filtered` publication, and reported.
+//!
+//! A restricted publication gets no table and is not pruned, so a table that has left it stays out (invariant 16).
 
-use super::{database::set_replica_identities, published::Published};
+use super::{database::set_replica_identities, published::Published, publishing::load_access};
 use crate::{
     catalog::{self, Identification, Publication, TableId, Unwritable},
     cdc::settings::Settings,
-    config::{GuardrailAction, PublicationMode, own_name},
+    config::{GuardrailAction, PublicationMode, SourceConfig, own_name},
     doctor,
     error::{Error, Result},
     filter::Filters,
@@ -64,6 +66,21 @@ fn partition_identities(oid: u32, unwritable: &[Unwritable]) -> Vec<Alteration> 
     partitions.map(|one| Alteration::FullIdentity(one.part.clone())).collect()
 }
 
+/// Adds the alterations for those parts of a table whose replica identity lacks a column of its row filter.
+fn cover_filter<'a>(
+    alterations: &mut Vec<Alteration>,
+    config: &SourceConfig,
+    access: &Access,
+    parts: impl Iterator<Item = &'a Unwritable>,
+) {
+    for one in parts.filter(|one| access.covers_filter(config, one)) {
+        let alteration = Alteration::FullIdentity(one.part.clone());
+        if !alterations.contains(&alteration) {
+            alterations.push(alteration);
+        }
+    }
+}
+
 /// Whether the publication is that of a preset, which no other reader needs.
 pub(super) fn has_own_publication(settings: &Settings) -> bool {
     let streaming = &settings.config.streaming;
@@ -115,7 +132,10 @@ impl Enrollment {
         captured
             .retain(|oid, id| self.filters.table_with_id(*oid, &id.schema, &id.name) || signals.as_ref() == Some(id));
         let mut unwritable = self.unwritable(settings, sql, version, &captured).await?;
-        let access = Box::pin(Access::load(sql, config)).await?;
+        let mut access = load_access(settings, sql).await?;
+        let waiting: HashMap<_, _> =
+            captured.extract_if(|oid, _| access.is_restricted && !now.contains(*oid)).collect();
+        access.propose(sql, &waiting.keys().copied().collect::<Vec<_>>()).await?;
         let selected: HashSet<_> = captured.keys().copied().collect();
         let abandoned =
             unwritable.iter().filter(|one| is_mirror && is_filtered && !self.prunes && now.contains(one.oid));
@@ -140,6 +160,7 @@ impl Enrollment {
             } else {
                 Vec::new()
             };
+            cover_filter(&mut alterations, config, &access, unwritable.iter().filter(|one| one.oid == table.oid));
             let lock = if alterations.is_empty() { Lock::ShareUpdateExclusive } else { Lock::AccessExclusive };
             let verb = if is_mirror { "mirrored" } else { "captured" };
             let action = format!("table {id} is not {verb}");
@@ -188,6 +209,11 @@ impl Enrollment {
             self.failed.insert(table.oid, failure);
         }
         self.run(settings, sql, &access, attempts, &mut unwritable).await?;
+        for (oid, id) in waiting.iter().filter(|(oid, id)| is_filtered && !access.is_replaced(**oid, id)) {
+            let parts: Vec<_> = unwritable.iter().filter(|one| one.oid == *oid).collect();
+            self.failed.insert(*oid, Failure { retry_at: None, problem: Some(access.waiting(id, &parts)) });
+            captured.insert(*oid, id.clone());
+        }
         self.grant_partitions(settings, sql, &access, &selected).await?;
 
         // Such a table is still captured, and has a report of its blocked writes.
@@ -294,12 +320,13 @@ impl Enrollment {
     ) -> Result<()> {
         let publication = Publication::new(&settings.config.streaming);
         let (is_mirror, mut has_gap) = (settings.config.preset.is_mirror(), false);
-        for (oid, id) in publication.listed(sql).await? {
+        for (oid, entry) in access.members() {
+            let id = &entry.table;
             let has_failed = self.failed.get(&oid).is_some_and(|failure| failure.problem.is_some());
             let is_harmed = has_failed && unwritable.iter().any(|one| one.oid == oid);
             let is_captured = self.filters.table(&id.schema, &id.name);
-            let is_unwanted = self.prunes && !is_captured && !captured.contains_key(&oid);
-            if !is_harmed && !is_unwanted {
+            let is_unwanted = self.prunes && !access.is_restricted && !is_captured && !captured.contains_key(&oid);
+            if !(is_harmed || is_unwanted) || !access.may_remove(id) {
                 continue;
             }
 

@@ -1,20 +1,24 @@
 //! Inspects the server at a start: its identity, its tables, its publication and its slot.
 
-use super::{children::report_children, database::Database, enrollment::Enrollment, published::Published, restart};
+use super::{
+    children::report_children,
+    database::Database,
+    enrollment::Enrollment,
+    published::Published,
+    publishing::{Publisher, mark_restriction},
+    restart,
+};
 use crate::{
-    catalog::{self, Publication, SlotState, TableId, Unwritable},
+    catalog::{self, SlotState, TableId},
     cdc::{
         machine::{Continuation, Inspection, PublicationFacts, ServerFacts, end_of_timeline},
         settings::Settings,
     },
-    config::{PublicationMode, SourceConfig},
     error::{Error, Result},
     filter::Filters,
-    net::{Replication, Sql},
+    net::Replication,
     offset::Position,
-    preparation::{Access, Alteration},
 };
-use std::collections::BTreeSet;
 
 /// Inspects the server and compares it with the stored `position`.
 pub(crate) async fn inspect_server(
@@ -44,7 +48,9 @@ pub(crate) async fn inspect_server(
     };
     let captured = database.captured(filters).await?;
     if let Some((before, published)) = before.zip(published) {
-        server.unpublished = published.lost(sql, before, &captured).await?.iter().map(TableId::quoted).collect();
+        // A table that has left a restricted publication is still selected, but no longer captured.
+        let selected = database.selected(filters).await?;
+        server.unpublished = published.lost(sql, before, &selected).await?.iter().map(TableId::quoted).collect();
     }
 
     let state = slot.state(sql, *version).await?;
@@ -80,57 +86,34 @@ pub(crate) async fn publish(
     read_on_resume: Option<Vec<TableId>>,
 ) -> Result<(PublicationFacts, Published)> {
     let Database { config, sql, version, publication, .. } = database;
+    Box::pin(mark_restriction(settings, sql)).await?;
+
     let unwritable = catalog::unwritable(sql, config, *version).await?;
+    let publisher = Publisher::new(settings, sql, *version, &unwritable);
     let signals = config.snapshot.source_table();
     let at_once = if config.enrolls_tables() { signals.as_slice() } else { tables };
-    Box::pin(publish_through_functions(sql, config, *version, at_once, &unwritable)).await?;
+    Box::pin(publisher.through_functions(at_once)).await?;
     if config.enrolls_tables() {
         // The replica identities come first, because a new publication of all tables has the tables at once.
         if publication.state(sql, *version).await?.is_none() {
             Enrollment::new(settings).enroll(settings, sql, *version, &Published::default()).await?;
         }
-        publication.ensure_empty(sql, *version, tables, config.snapshot.source_table(), &unwritable).await?;
+        Box::pin(publisher.ensure_empty(tables, config.snapshot.source_table())).await?;
         let published = Published::load(sql, publication.name(), filters).await?;
         Enrollment::new(settings).enroll(settings, sql, *version, &published).await?;
     } else {
         // The monitor adds any other new table, or stops it if its rows would be missing.
         let is_own = publication.state(sql, *version).await?.is_some_and(|state| state.is_own);
         let added = read_on_resume.filter(|_| is_own).map(|read| [read.as_slice(), signals.as_slice()].concat());
-        publication.ensure(sql, *version, added.as_deref().unwrap_or(tables), &unwritable).await?;
+        Box::pin(publisher.ensure(added.as_deref().unwrap_or(tables))).await?;
     }
+    publication.inspect(sql, *version).await?;
     Box::pin(report_children(settings, sql, filters)).await?;
 
     let (number, has_generated, is_by_root) =
         (publication.number(), publication.shows_stored(), publication.is_by_root());
     let published = Published::load(sql, publication.name(), filters).await?;
     Ok((PublicationFacts { number, has_generated, is_by_root, members: published.members.clone() }, published))
-}
-
-/// Publishes those of `tables` that the installed functions accept, so that the role needs no statement for them.
-async fn publish_through_functions(
-    sql: &Sql,
-    config: &SourceConfig,
-    version: u32,
-    tables: &[TableId],
-    unwritable: &[Unwritable],
-) -> Result<()> {
-    if tables.is_empty() || config.streaming.publication_mode != PublicationMode::Filtered {
-        return Ok(());
-    }
-
-    let publication = Publication::new(&config.streaming);
-    let (access, published) = tokio::try_join!(biased; Access::load(sql, config), publication.tables(sql, version))?;
-    let published = BTreeSet::from_iter(published);
-
-    for id in tables.iter().filter(|id| access.delegates(id)) {
-        let is_missing = !published.contains(id) && !unwritable.iter().any(|one| one.table == *id);
-        let alterations = if is_missing { Alteration::publishing(id) } else { vec![Alteration::Grant(id.clone())] };
-        let statements = access.own_sql(&alterations);
-        if !statements.is_empty() {
-            publication.alter(sql, &statements).await?;
-        }
-    }
-    Ok(())
 }
 
 /// Queries the server's identity and, if the stored `position` is on another timeline, where that timeline ended.

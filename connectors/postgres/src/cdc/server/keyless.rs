@@ -1,10 +1,10 @@
 //! Gives the captured tables without a key `REPLICA IDENTITY FULL`, so that their writes succeed while they are published
-//! (invariant 14). A mirror does that itself, and for more tables.
+//! (invariant 14). So do the tables whose row filter reads other columns than the key. A mirror does that itself, and for more tables.
 //!
 //! A restore or a migration often adds the key later. The source then takes its own change back, once.
 
 use crate::{
-    catalog::{self, Publication, TableId, number, text},
+    catalog::{self, ENTRIES, Publication, TableId, number, text},
     cdc::settings::Settings,
     error::{Error, Result},
     net::{Lock, Sql, literal},
@@ -60,8 +60,8 @@ async fn lower_keyed(settings: &Settings, sql: &Sql, captured: &HashSet<u32>) ->
     // A row filter needs its columns in the identity, and another publication's reader may rely on the old rows by now.
     let query = format!(
         "SELECT c.oid, nspname, relname, NOT relispartition AND relkind = 'r' AND NOT EXISTS (SELECT FROM pg_publication p \
-         LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid WHERE (p.puballtables OR r.prrelid IS NOT NULL) \
-         AND (p.pubname <> {} OR to_jsonb(r) ->> 'prqual' IS NOT NULL)) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
+         LEFT JOIN {ENTRIES} r ON r.prpubid = p.oid AND r.prrelid = c.oid WHERE coalesce(NOT r.prexcept, p.puballtables) \
+         AND (p.pubname <> {} OR r.prqual IS NOT NULL)) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
          WHERE c.oid = ANY (ARRAY{:?}::oid[]) AND relreplident = 'f'",
         literal(&config.streaming.publication_name),
         Vec::from_iter(&raised)

@@ -9,7 +9,7 @@ use crate::{
     cdc::machine::Member,
     error::{Error, Result},
     filter::Filters,
-    net::{Sql, identifier, literal},
+    net::{Sql, literal},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +21,7 @@ use std::{
 pub(crate) struct Published {
     /// The publication's OID; `None` if it has never existed.
     number: Option<u32>,
-    /// The captured tables by OID; `None` for a publication of all tables, which cannot lose one.
+    /// The captured tables by OID; `None` for a publication of all tables, which loses one only through `EXCEPT`.
     tables: Option<BTreeMap<u32, TableId>>,
     /// The partitions among them that are published only through an ancestor.
     by_root: BTreeSet<u32>,
@@ -91,8 +91,7 @@ impl Published {
         self.members.iter().any(|member| !known.contains(&member.token))
     }
 
-    /// The OIDs of its captured tables. `None` if it does not exist, or is a publication of all tables and so cannot
-    /// lose a table.
+    /// The OIDs of its captured tables. `None` if it does not exist, or is a publication of all tables.
     pub(crate) fn numbers(&self) -> Option<&Arc<BTreeSet<u32>>> {
         self.numbers.as_ref()
     }
@@ -156,10 +155,9 @@ async fn became(sql: &Sql, oid: u32, table: &TableId, publication: &str, filters
         return Ok(Change::Renamed(table, id.quoted()));
     }
     Ok(Change::Unpublished(Error::Gap(format!(
-        "table {table} is captured and not in publication {publication} any more: its changes are missing from then on. Run \
-         ALTER PUBLICATION {} ADD TABLE {table} and reset the connector's offsets for a new snapshot, or leave it out by \
-         table.exclude.list",
-        identifier(publication)
+        "table {table} is captured and not in publication {publication} any more: its changes are missing from then on. Add \
+         it again with any row filter and column list that it had, and reset the connector's offsets for a new snapshot, \
+         or leave it out by table.exclude.list"
     ))))
 }
 

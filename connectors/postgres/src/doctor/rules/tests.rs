@@ -29,7 +29,6 @@ pub(crate) fn sound() -> Facts {
         owns_publication: false,
         access: crate::preparation::Access::of_owner(&config(&[])),
         published: BTreeSet::new(),
-        with_row_filter: Vec::new(),
         omitted_columns: Vec::new(),
         omitted_operations: Vec::new(),
         missing_signals: None,
@@ -179,7 +178,7 @@ fn a_publication_is_evaluated_by_its_mode() {
         keys(&findings).into_iter().map(|(key, severity)| (key.to_owned(), severity)).collect::<Vec<_>>()
     };
     let one = |key: &str, severity| vec![(key.to_owned(), severity)];
-    let of = |all_tables| Some(PublicationState { all_tables, via_root: false, is_own: false });
+    let of = |all_tables| Some(PublicationState { all_tables, ..PublicationState::default() });
     assert_eq!(by("all_tables", &sound()), one("publication.autocreate.mode", Error));
     assert_eq!(by("all_tables", &Facts { publishing: Permission::Granted, ..sound() }), []);
     let untried = Facts { publishing: Permission::Doubtful, ..sound() };
@@ -190,7 +189,7 @@ fn a_publication_is_evaluated_by_its_mode() {
     assert_eq!(by("disabled", &there), one("publication.name", Missing));
     assert_eq!(by("captured", &sound()), []);
     assert_eq!(by("captured", &there), one("publication.name", Missing));
-    let own = Some(PublicationState { all_tables: false, via_root: false, is_own: true });
+    let own = Some(PublicationState { is_own: true, ..PublicationState::default() });
     assert_eq!(by("captured", &Facts { publication: own, ..sound() }), []);
     assert_eq!(by("filtered", &there), one("publication.name", Error));
     assert_eq!(by("filtered", &Facts { owns_publication: true, ..there.clone() }), []);
@@ -216,7 +215,7 @@ fn an_empty_selection_is_an_error_only_if_an_include_list_matches_nothing() {
 fn a_running_connector_s_own_slot_and_sender_count_for_it() {
     let slot = crate::catalog::SlotState { active_pid: Some(5), confirmed: None, ..crate::catalog::SlotState::at(0) };
     let usage = SlotFacts { slots: 10, max_slots: 10, senders: 10, max_senders: 10 };
-    let publication = Some(PublicationState { all_tables: true, via_root: false, is_own: false });
+    let publication = Some(PublicationState { all_tables: true, ..PublicationState::default() });
     let facts = Facts { slot: Some(slot), usage, publication, ..sound() };
     assert_eq!(evaluate(&config(&[]), &facts), []);
 }

@@ -74,8 +74,10 @@ pub struct Preparation {
     pub role: Option<String>,
     /// Whether it installs functions through which the role publishes tables.
     pub functions: bool,
-    /// The schemas whose tables they accept. If it is empty, the configuration decides.
+    /// The schemas whose tables they accept. Without these and without patterns, the configuration decides.
     pub schemas: Vec<String>,
+    /// Regular expressions for further schemas, also future ones.
+    pub schema_patterns: Vec<String>,
     /// Whether it installs an event trigger that keeps published tables writable.
     pub event_trigger: bool,
 }
