@@ -33,6 +33,7 @@ mod ranges;
 mod redaction;
 mod reselect;
 mod restart;
+mod restrictions;
 mod security;
 mod server;
 mod signals;
