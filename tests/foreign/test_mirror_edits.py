@@ -168,9 +168,10 @@ def test_what_a_dba_s_publication_omits_is_corrected_or_reported(shop, server):
     alter = f"ALTER PUBLICATION levada_{shop.name}"
     server.sql(f"CREATE PUBLICATION levada_{shop.name} FOR TABLE orders, empty, audit.log WITH (publish_via_partition_root)", shop.name)
     shop.mirror("sqlite:copy.db", "--wait")
-    server.sql(f"""{alter} DROP TABLE empty, orders; INSERT INTO empty VALUES (1); {alter} ADD TABLE empty, orders (id);
-        CREATE TABLE events (id int) PARTITION BY RANGE (id); CREATE TABLE all_events PARTITION OF events DEFAULT""", shop.name)
-    until(shop, lambda: shop.sqlite("SELECT id FROM empty") and all(text in str(status(shop)["causes"]) for text in ("lacks item", "Each later partition")))
+    server.sql("CREATE TABLE events (id int) PARTITION BY RANGE (id); CREATE TABLE all_events PARTITION OF events DEFAULT", shop.name)
+    until(shop, lambda: "Each later partition" in str(status(shop)["causes"]))
     server.sql(next(problem["actions"][0] for problem in status(shop)["problems"] if "Each later partition" in problem["text"]), shop.name)
+    server.sql(f"{alter} DROP TABLE empty, orders; INSERT INTO empty VALUES (1); {alter} ADD TABLE empty, orders (id)", shop.name)
+    until(shop, lambda: shop.sqlite("SELECT id FROM empty") and "lacks item" in str(status(shop)["causes"]))
     edit(shop, "--exclude-column-regex", "public.orders.item")
     until(shop, lambda: status(shop)["health"] == "HEALTHY" and {table["state"] for table in status(shop)["tables"]} == {"streaming"})

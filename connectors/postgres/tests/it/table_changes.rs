@@ -84,7 +84,12 @@ fn a_role_without_superuser_privileges_finds_the_migrations_of_its_downtime() {
          CREATE PUBLICATION dbz_publication FOR ALL TABLES WITH (publish_via_partition_root = true);
          CREATE ROLE reader LOGIN REPLICATION; GRANT pg_read_all_data TO reader",
     );
-    let keys = [("database.user", "reader"), ("column.exclude.list", ".*secret"), ("text.fallback.enabled", "false")];
+    let keys = [
+        ("database.user", "reader"),
+        ("column.exclude.list", ".*secret"),
+        ("masking.future.list", ".*secret"),
+        ("text.fallback.enabled", "false"),
+    ];
     let offsets = Offsets::default();
     let mut run = server.source(&keys, &offsets);
     run.take(MIGRATIONS.len() + 3).unwrap();

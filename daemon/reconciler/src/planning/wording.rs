@@ -11,7 +11,7 @@ use super::{
 use levada_connector_api::Diagnostic;
 use levada_table_sync::{
     Revision,
-    change::{Certainty, Change},
+    change::{Certainty, Change, ChangeSubject},
     kinds,
 };
 use std::fmt::Display;
@@ -53,6 +53,9 @@ impl Wording<'_> {
             notices: texts(notices.iter().copied()),
             needs_resync: facts.keyed().any(|copy| copy.obstacle == Some(Obstacle::DiscardedReload)),
             is_repairable_by_key: is_key_sufficient(facts),
+            has_unsendable_row: facts
+                .open()
+                .any(|change| matches!(change.subject, ChangeSubject::Skipped | ChangeSubject::Unsendable)),
             ..ChangedTable::default()
         };
 

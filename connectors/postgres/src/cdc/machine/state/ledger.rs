@@ -55,7 +55,7 @@ pub(crate) struct Ledger {
     pub standby_started_micros: Option<i64>,
     /// Whether an offset is due even if the server is idle, as on another timeline or after a skipped gap.
     pub owes_offset: bool,
-    /// Whether an earlier reader did not finish its full read. The next full read resets it.
+    /// Whether the full read continues in a later transaction than it began in, as after a restart. Its end resets this.
     pub was_interrupted: bool,
     /// The latest resynchronization.
     pub resync: Option<Resync>,

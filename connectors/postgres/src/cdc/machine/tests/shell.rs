@@ -9,10 +9,10 @@ use crate::{
     catalog::{Holder, Revision, SlotState, TableId, TableInfo},
     cdc::machine::{
         Arrival, Capture, Channel, Command, DatabaseSnapshot, Due, Feedback, FullRead, FurtherPart, Inspection, Job,
-        Member, MirrorQuery, MirrorResponse, MirrorScan, Now, OpenedTable, Opening, PartCommand, PartPlan, PartRequest,
-        PendingCommits, PublicationFacts, Query, ReselectRequest, Reselected, Response, Restart, Selection,
-        ServerFacts, Snapshot, SnapshotCommand, SnapshotOpening, SnapshotSlot, SpillCommand, Start, StartCommand,
-        Stream, TableValues,
+        Member, MirrorQuery, MirrorResponse, MirrorScan, NameScan, Now, OpenedTable, Opening, PartCommand, PartPlan,
+        PartRequest, PendingCommits, PublicationFacts, Query, ReselectRequest, Reselected, Response, Restart,
+        Selection, ServerFacts, Snapshot, SnapshotCommand, SnapshotOpening, SnapshotSlot, SpillCommand, Start,
+        StartCommand, Stream, TableValues,
     },
     error::{Error, Result},
     lsn::Lsn,
@@ -543,6 +543,10 @@ impl Shell<'_> {
             Query::Describe(relation) => {
                 self.server.load_types(&mut capture.planner.types);
                 Response::Described(Some(self.server.view().info(relation.oid)))
+            }
+            Query::Names(used) => {
+                let scan = NameScan::new(snapshot(&self.server.view()), used, all_tables().collect());
+                Response::Names(NameScan { until: (!scan.outdated.is_empty()).then_some(self.server.lsn), ..scan })
             }
             Query::Captured => Response::Captured(captured(capture)),
             Query::RestrictedTables => Response::RestrictedTables(Vec::new()),
