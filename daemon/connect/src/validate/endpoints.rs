@@ -84,7 +84,8 @@ mod tests {
             let config = pairs.map(|(name, value)| (format!("iceberg.catalog.{name}"), value.to_owned())).collect();
 
             let unnamed = guesses::unnamed_aws_endpoints(&definition, &config);
-            assert_eq!(Vec::from_iter(unnamed.into_iter().map(|(service, _)| service)), expected, "{properties}");
+            let services: Vec<_> = unnamed.into_iter().map(|(service, _)| service).collect();
+            assert_eq!(services, expected, "{properties}");
         }
     }
 
