@@ -3,10 +3,7 @@
 //!
 //! Only a source adds to its tables' histories, so the worker cannot store either by itself.
 
-use crate::{
-    change::{Certainty, Change, ChangeSubject, Revision},
-    history::History,
-};
+use crate::change::{Change, ChangeSubject, Revision};
 use serde_json::{Value, json};
 
 /// What a comparison has shown about a table's copies.
@@ -57,20 +54,6 @@ impl RestoreSuspicion {
     /// Reads the `data` of the signal.
     pub fn of(kind: SuspicionKind, data: &Value) -> Option<Self> {
         Some(Self { kind, table: data["table"].as_str()?.to_owned(), revision: data["revision"].as_i64()? })
-    }
-
-    /// Records it in the table's history, and returns whether that has changed.
-    pub(crate) fn apply(&self, history: &mut History, certainty: Certainty, now_ms: i64) -> bool {
-        let before = history.doubts();
-        let revision = self.revision.min(history.revision());
-
-        match self.kind {
-            SuspicionKind::Restore if self.is_among(&history.changes) => {}
-            SuspicionKind::Restore => history.add(Change::suspected_restore(certainty), now_ms),
-            SuspicionKind::ExtraRows => history.earlier_doubts.last = before.last.max(revision),
-            SuspicionKind::Withdrawn => history.earlier_doubts.resolved = before.resolved.max(revision),
-        }
-        history.doubts() != before
     }
 
     /// Whether the table's `changes` have a suspected restore that has followed it.

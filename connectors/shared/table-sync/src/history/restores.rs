@@ -1,10 +1,26 @@
 //! What a restore of the server or of the cluster means for each table.
 
-use super::Histories;
+use super::{Histories, History};
 use crate::{
-    change::{Certainty::Likely, Change, ChangeSubject},
-    restore_suspicion::RestoreSuspicion,
+    change::{Certainty, Certainty::Likely, Change, ChangeSubject},
+    restore_suspicion::{RestoreSuspicion, SuspicionKind},
 };
+
+impl History {
+    /// Records the worker's conclusion, and returns whether that has changed the table's doubts.
+    pub(crate) fn take_suspicion(&mut self, suspicion: &RestoreSuspicion, certainty: Certainty, now_ms: i64) -> bool {
+        let before = self.doubts();
+        let revision = suspicion.revision.min(self.revision());
+
+        match suspicion.kind {
+            SuspicionKind::Restore if suspicion.is_among(&self.changes) => {}
+            SuspicionKind::Restore => self.add(Change::suspected_restore(certainty), now_ms),
+            SuspicionKind::ExtraRows => self.earlier_doubts.last = before.last.max(revision),
+            SuspicionKind::Withdrawn => self.earlier_doubts.resolved = before.resolved.max(revision),
+        }
+        self.doubts() != before
+    }
+}
 
 impl Histories {
     /// Notes that the server looks restored, so that no table is complete until it is compared.
@@ -18,7 +34,7 @@ impl Histories {
     /// Takes what the worker's comparisons have shown about one table.
     pub fn take_suspicion(&mut self, suspicion: &RestoreSuspicion, now_ms: i64) {
         let history = self.tables.get_mut(&suspicion.table);
-        if history.is_some_and(|history| suspicion.apply(history, Likely, now_ms)) {
+        if history.is_some_and(|history| history.take_suspicion(suspicion, Likely, now_ms)) {
             self.unstored.insert(suspicion.table.clone());
         }
     }

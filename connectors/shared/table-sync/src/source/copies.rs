@@ -234,7 +234,7 @@ impl Copies {
     /// Takes what the worker's comparisons have shown about one table.
     pub fn take_suspicion(&mut self, suspicion: &RestoreSuspicion, now_ms: i64) {
         if let Some(mut copy) = self.by_name.get(&suspicion.table).cloned()
-            && suspicion.apply(&mut copy.history, Certainty::Possible, now_ms)
+            && copy.history.take_suspicion(suspicion, Certainty::Possible, now_ms)
         {
             self.put(suspicion.table.clone(), copy);
         }
