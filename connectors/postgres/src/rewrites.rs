@@ -23,18 +23,26 @@ pub(crate) fn locking(from: &str) -> String {
 /// its partitions or children, it is also outdated if one of them was rewritten, dropped or detached.
 pub(crate) async fn is_outdated(sql: &Sql, oid: u32, id: &TableId, with_children: bool) -> Result<bool> {
     let name = id.quoted();
-    let lock = locking(&if with_children { name.clone() } else { format!("ONLY {name}") });
+    let action = format!("table {id} can't be read");
+
+    // Parsing locks only the table. Planning also locks its partitions, and every index, which a `COPY` of one table does
+    // not. Those locks last as long as the snapshot, and could fill the server's lock table (invariant 14).
+    if with_children {
+        sql.execute(&action, &locking(&name)).await?;
+    } else {
+        sql.describe(&action, &locking(&format!("ONLY {name}"))).await?;
+    }
 
     // No query reads a partition whose detachment is pending. That column exists from PostgreSQL 14.
     let query = format!(
-        "{lock}; WITH RECURSIVE tree(oid) AS (SELECT {oid}::oid UNION SELECT inhrelid FROM tree \
+        "WITH RECURSIVE tree(oid) AS (SELECT {oid}::oid UNION SELECT inhrelid FROM tree \
          JOIN pg_inherits i ON inhparent = tree.oid WHERE {with_children} AND NOT to_jsonb(i) @> '{{\"inhdetachpending\": true}}') \
          SELECT 1 WHERE {}::regclass::oid <> {oid}::oid OR EXISTS (SELECT FROM pg_class c \
          WHERE c.oid = ANY (ARRAY(SELECT oid FROM tree)) AND ({HAS_OTHER_FILE} \
          OR c.relispartition AND pg_partition_root(c.oid) IS DISTINCT FROM pg_partition_root({oid}::oid)))",
         literal(&name)
     );
-    Ok(sql.row(&format!("table {id} can't be read"), &query).await?.is_some())
+    Ok(sql.row(&action, &query).await?.is_some())
 }
 
 /// Whether any table that the transaction has locked was rewritten after its snapshot. It covers a user's query, whose

@@ -25,7 +25,7 @@ fn ids(records: &[SourceRecord], table: &str, operation: &str) -> Vec<i64> {
 fn a_snapshot_reads_rewritten_tables_in_a_newer_transaction() {
     let server = Server::start();
     server.sql(
-        "CREATE TABLE a_gate (id int PRIMARY KEY); INSERT INTO a_gate VALUES (1);
+        "CREATE TABLE a_first (id int PRIMARY KEY); CREATE TABLE a_gate (id int PRIMARY KEY); INSERT INTO a_gate VALUES (1);
          CREATE TABLE divided (id int PRIMARY KEY, n int, pad char(1500)) WITH (fillfactor = 10);
          INSERT INTO divided SELECT generate_series(1, 200), 0, '';
          CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF parted DEFAULT;
@@ -46,6 +46,11 @@ fn a_snapshot_reads_rewritten_tables_in_a_newer_transaction() {
     ];
     let mut run = server.source(&keys, &Offsets::default());
     let mut records = run.poll_until(|_| !server.sql("SELECT 1 FROM pg_locks WHERE NOT granted").is_empty());
+
+    // With thousands of tables, the locks of their indexes would fill the server's lock table.
+    let locked =
+        "SELECT string_agg(relname, ' ') FROM pg_locks JOIN pg_class c ON c.oid = relation WHERE relname ~ '^a_first'";
+    assert_eq!(server.sql(locked), "a_first");
 
     let has_repack = server.sql("SELECT current_setting('server_version_num')::int >= 190000") == "t";
     for table in ["divided", "small"] {
