@@ -245,7 +245,7 @@ impl Machine {
             refills.note_gap();
         }
         let initial = Some(WholeReads { truncates_all, ..WholeReads::all(!capture.config.snapshots_rows()) });
-        capture.offset = Offset { initial, refills, selection, signals, clock, ..Offset::default() };
+        capture.offset = Offset { clock, initial, refills, selection, signals, ..Offset::default() };
         capture.emitter.end(0);
         self.changes.end();
         capture.commands.extend([Command::Disconnect, Command::Sleep(capture.config.snapshot.delay)]);
