@@ -636,6 +636,11 @@ impl Histories {
             history.unpublished_id = id.filter(|_| was_member && is_selected && renamed.is_none());
             history.renamed_to = renamed.map(|(_, (topic, _))| topic.clone()).or_else(|| known.renamed_to.clone());
             history.set_notice(ChangeSubject::Gone, is_selected.then_some(text), now_ms);
+
+            // Only the tables of the scan get the gap as a change, but this one's copies may have the only good rows too.
+            if scan.continuity == Continuity::Gap && !known.is_gone {
+                history.earlier_doubts.last = history.revision();
+            }
             updated.push((name.clone(), history));
         }
         self.unscanned.retain(|_, written| written.is_newer_than_scan());

@@ -229,3 +229,13 @@ fn a_swapped_table_is_left_to_the_worker_until_a_doubt_is_resolved() {
         }
     }
 }
+
+#[test]
+fn a_table_that_has_lost_its_name_during_a_gap_is_doubted() {
+    for (continuity, is_doubted) in [(Continuity::Streamed, false), (Continuity::Gap, true)] {
+        let mut log = Log::of(table(), false);
+        change_log(&mut log.source, false, observing(Scan { continuity, ..scan(&[]) }));
+
+        assert_eq!(log.history().doubts().is_open(), is_doubted);
+    }
+}

@@ -218,7 +218,8 @@ fn gone_of(monitor: &Monitor, source: &Profile, known: &GoneTables) -> GoneTable
 
     // A sink empties the old name. That must hit no rows that the source lacks, nor those of another table (invariant 15).
     let may_share_topics = records.iter().any(|record| chain.route(&record.topic).is_none());
-    for record in records.iter_mut().filter(|it| may_share_topics || it.has_archive || it.inherited_at.is_some()) {
+    let keeps_rows = |it: &TableRecord| it.has_archive || it.inherited_at.is_some() || it.doubts().is_open();
+    for record in records.iter_mut().filter(|it| may_share_topics || keeps_rows(it)) {
         record.renamed_to = None;
     }
 
