@@ -293,3 +293,40 @@ fn a_backlog_keeps_its_names_and_later_changes_get_the_present_ones() {
     });
     run.stop();
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_partitioned_table_that_moves_into_a_published_schema_is_streamed_and_compared() {
+    let partitioned = |name: &str| {
+        format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE {name}_p PARTITION OF {name} DEFAULT;"
+        )
+    };
+    let server = Server::start();
+    server.sql(
+        "CREATE SCHEMA staging; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0);
+         CREATE PUBLICATION dbz_publication FOR TABLES IN SCHEMA public WITH (publish_via_partition_root = true)",
+    );
+    let keys = [
+        ("schema.include.list", "public"),
+        ("publish.via.partition.root", "true"),
+        ("status.update.interval.ms", "200"),
+    ];
+    let offsets = Offsets::default();
+    let mut run = server.source(&keys, &offsets);
+    run.take(1).unwrap();
+    wait_for_slot(&server, &mut run);
+
+    // The server's session has seen the partition while it was not published.
+    server.sql(&(partitioned("staging.events") + &partitioned("created") + "INSERT INTO staging.events VALUES (1)"));
+    server.sql("ALTER TABLE staging.events SET SCHEMA public");
+    commit_until(&mut run, "the table is due for a comparison", || {
+        let history = history(&offsets, "events").map(Value::Object).unwrap_or_default();
+        history.to_string().contains("some changes may")
+    });
+    assert!(changes(&offsets, "created").is_empty());
+
+    server.sql("INSERT INTO events VALUES (2)");
+    assert_eq!(&*run.take(1).unwrap()[0].topic, "p.public.events");
+    run.stop();
+}

@@ -5,6 +5,7 @@ mod exceptions;
 mod hold;
 mod liveness;
 mod locks;
+mod moves;
 mod new_tables;
 mod peers;
 mod probe;

@@ -3,6 +3,7 @@
 use super::{
     exceptions,
     locks::Locks,
+    moves::Moves,
     new_tables::NewTables,
     set_up::{SET_UP, examine_money, reexamine},
 };
@@ -32,6 +33,7 @@ pub(super) struct Tables {
     enrollment: Enrollment,
     filters: Filters,
     locks: Locks,
+    pub moves: Moves,
     revisions: Revisions,
     /// The catalog's revision at the last check that left nothing to retry, and the time of that check.
     checked: Option<(Revision, Instant)>,
@@ -46,6 +48,7 @@ impl Tables {
             enrollment: Enrollment::new(settings),
             filters: settings.filters.clone(),
             locks: Locks::default(),
+            moves: Moves::default(),
             revisions: Revisions::default(),
             checked: None,
             examine_at: None,
@@ -118,6 +121,7 @@ impl Tables {
         if config.reloads_new_tables() && now.has_new_members(before) {
             settings.table_changes.scan(sql, version, Continuity::Streamed, &settings.problems).await?;
         }
+        self.moves.observe(sql, before, &now).await?;
         shared.set_published(now.clone());
 
         let mut captured = Vec::new();

@@ -153,6 +153,12 @@ async fn watch_server(settings: &Settings, shared: &Shared) -> Failure {
                 }
             }
         }
+
+        // The task starts another reader, and reports no failure.
+        if tables.moves.conclude(settings, shared) {
+            return Failure { error: Error::Stopped, drops_slot: false };
+        }
+
         let began_on_standby = shared.server.get().is_some_and(|server| server.role == Role::Standby);
         if began_on_standby
             && let Some((sql, _)) = &session

@@ -405,13 +405,13 @@ impl<'a> Database<'a> {
 }
 
 /// The end of the WAL.
-pub(super) struct LogEnd {
+pub(crate) struct LogEnd {
     pub end: Lsn,
     pub is_flushed: bool,
 }
 
 impl LogEnd {
-    pub(super) async fn read(sql: &Sql) -> Result<Self> {
+    pub(crate) async fn read(sql: &Sql) -> Result<Self> {
         let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, \
              CASE WHEN pg_is_in_recovery() THEN true ELSE pg_current_wal_insert_lsn() <= pg_current_wal_flush_lsn() END";
         let row = sql.row("the end of the log can't be read", query).await?;
@@ -422,7 +422,7 @@ impl LogEnd {
     }
 
     /// Returns the position, and makes the server flush up to there. The session `sql` must have no open transaction.
-    pub(super) async fn flush(self, sql: &Sql) -> Result<Lsn> {
+    pub(crate) async fn flush(self, sql: &Sql) -> Result<Lsn> {
         if !self.is_flushed {
             flush_log(sql).await?;
         }

@@ -21,7 +21,7 @@ mod writers;
 
 pub(crate) use children::report_children;
 pub(crate) use conditions::{bare, check_plan};
-pub(crate) use database::{Database, flush_log, set_replica_identities};
+pub(crate) use database::{Database, LogEnd, flush_log, set_replica_identities};
 pub(super) use encoding::{choose_encoding, look_up_characters};
 pub(crate) use enrollment::Enrollment;
 pub(super) use inspect::inspect_server;

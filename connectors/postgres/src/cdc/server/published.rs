@@ -25,7 +25,9 @@ pub(crate) struct Published {
     tables: Option<BTreeMap<u32, TableId>>,
     /// The partitions among them that are published only through an ancestor.
     by_root: BTreeSet<u32>,
-    /// Their OIDs, as stored in the offset.
+    /// Those whose partitioned root has moved into one of its schemas, each with that root's OID.
+    moved: BTreeMap<u32, (u32, TableId)>,
+    /// The OIDs of the captured tables, as stored in the offset.
     numbers: Option<Arc<BTreeSet<u32>>>,
     /// The OIDs of all its tables.
     all: BTreeSet<u32>,
@@ -57,14 +59,17 @@ impl Published {
         let Some(row) = sql.row(action, &query).await? else { return Ok(Self::default()) };
         let own = number(&row, 0)?;
         let is_of_all = text(&row, 1)? == "t";
+        let version = number(&row, 2)?;
         let query = format!(
-            "SET LOCAL jit = off; SELECT shown.oid, schemaname, tablename, relispartition AND r.oid IS NULL, coalesce(r.oid, 0) \
-             FROM ({}) shown JOIN pg_class c ON c.oid = shown.oid \
+            "SET LOCAL jit = off; SELECT shown.oid, schemaname, tablename, relispartition AND r.oid IS NULL, coalesce(r.oid, 0), \
+             {} FROM ({}) shown JOIN pg_class c ON c.oid = shown.oid \
              LEFT JOIN pg_publication_rel r ON r.prrelid = shown.oid AND r.prpubid = {own} ORDER BY 2, 3",
-            shown(name, number(&row, 2)?)
+            moved_root(own, version),
+            shown(name, version)
         );
         let (mut tables, mut by_root, mut all, mut members) =
             (BTreeMap::new(), BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let mut moved = BTreeMap::new();
         for row in sql.rows(action, &query).await? {
             let (oid, id) =
                 (number(&row, 0)?, TableId { schema: text(&row, 1)?.to_owned(), name: text(&row, 2)?.to_owned() });
@@ -72,12 +77,15 @@ impl Published {
             if filters.table(&id.schema, &id.name) {
                 by_root.extend((text(&row, 3)? == "t").then_some(oid));
                 members.push(Member::new(oid, &id, number(&row, 4)?));
+                if let root @ 1.. = number::<u32>(&row, 5)? {
+                    moved.insert(oid, (root, id.clone()));
+                }
                 tables.insert(oid, id);
             }
         }
         let tables = (!is_of_all).then_some(tables);
         let numbers = tables.as_ref().map(|tables| Arc::new(tables.keys().copied().collect()));
-        Ok(Self { number: Some(own), tables, by_root, numbers, all, members: members.into() })
+        Ok(Self { number: Some(own), tables, by_root, moved, numbers, all, members: members.into() })
     }
 
     /// Whether it has a table, captured or not.
@@ -89,6 +97,17 @@ impl Published {
     pub(crate) fn has_new_members(&self, before: &Self) -> bool {
         let known: BTreeSet<_> = before.members.iter().map(|member| member.token).collect();
         self.members.iter().any(|member| !known.contains(&member.token))
+    }
+
+    /// The tables whose partitioned root has moved into one of its schemas since `before`.
+    pub(crate) fn moved_since(&self, before: &Self) -> Vec<TableId> {
+        let known: BTreeSet<_> = before.moved.values().map(|(root, _)| root).collect();
+        self.moved.values().filter(|(root, _)| !known.contains(root)).map(|(_, id)| id.clone()).collect()
+    }
+
+    /// Forgets the moves of the tables that a stream's `stored` position lacks, so that the next listing shows them as new.
+    pub(crate) fn forget_moves_after(&mut self, stored: &BTreeSet<u32>) {
+        self.moved.retain(|oid, _| stored.contains(oid));
     }
 
     /// The OIDs of its captured tables. `None` if it does not exist, or is a publication of all tables.
@@ -180,4 +199,20 @@ async fn is_published_indirectly(sql: &Sql, oid: u32, now: &BTreeMap<u32, TableI
         }
     }
     Ok(false)
+}
+
+/// The OID of the partitioned root of the table `c` if that has moved into a schema of the `publication`, and otherwise 0.
+/// Only a move rewrites a table's dependency on its schema.
+fn moved_root(publication: u32, version: u32) -> String {
+    if version < 150_000 {
+        return "0".to_owned();
+    }
+
+    format!(
+        "coalesce((SELECT t.partrelid FROM pg_partitioned_table t JOIN pg_depend d ON d.classid = 'pg_class'::regclass \
+         AND d.objid = t.partrelid AND d.refclassid = 'pg_namespace'::regclass \
+         JOIN pg_publication_namespace s ON s.pnpubid = {publication} AND s.pnnspid = d.refobjid \
+         WHERE (c.relkind = 'p' OR c.relispartition) AND t.partrelid = pg_partition_root(c.oid) \
+         AND (NOT d.xmin = t.xmin OR d.cmin::text::int8 > t.cmin::text::int8)), 0)"
+    )
 }

@@ -177,7 +177,11 @@ async fn open_stream<'a>(
                 shared.progress.set_server(&server.system, since_ms, now_ms);
 
                 let read = start.tables_read_on_resume();
-                let (publication, published) = server::publish(settings, database, &tables, filters, read).await?;
+                let (publication, mut published) = server::publish(settings, database, &tables, filters, read).await?;
+                if let Some(stored) = start.stored().and_then(|position| position.published.as_ref()) {
+                    published.forget_moves_after(stored);
+                }
+
                 settings
                     .table_changes
                     .scan(&database.sql, database.version, start.continuity(), &settings.problems)

@@ -15,7 +15,8 @@ impl Histories {
     pub fn note_misrouted(&mut self, name: &str, now_ms: i64) {
         let Some(history) = self.tables.get_mut(name).filter(|history| !history.is_gone) else { return };
 
-        let text = "a table was renamed, and some changes may have gone to the topic of the wrong name";
+        let text =
+            "a table was renamed or moved, and some changes may be missing from their topic, or in the wrong one";
         let mut change = Change::new(Likely, ChangeSubject::New, text);
         if self.is_change_log {
             change.log_repair = Some(if history.has_key() { LogRepair::Compare } else { LogRepair::Reload });
