@@ -42,7 +42,14 @@ pub(crate) async fn is_outdated(sql: &Sql, oid: u32, id: &TableId, with_children
          OR c.relispartition AND pg_partition_root(c.oid) IS DISTINCT FROM pg_partition_root({oid}::oid)))",
         literal(&name)
     );
-    Ok(sql.row(&action, &query).await?.is_some())
+    let is_rewritten = sql.row(&action, &query).await?.is_some();
+    if !is_rewritten || with_children {
+        return Ok(is_rewritten);
+    }
+
+    // A rewrite hides all rows or none. `VACUUM FULL` and `CLUSTER` hide none, and a later read would repeat newer inserts.
+    let visible = format!("SELECT 1 FROM ONLY {name} WHERE {}::regclass::oid = {oid}::oid LIMIT 1", literal(&name));
+    Ok(sql.row(&action, &visible).await?.is_none())
 }
 
 /// Whether any table that the transaction has locked was rewritten after its snapshot. It covers a user's query, whose

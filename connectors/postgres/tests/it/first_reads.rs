@@ -32,7 +32,7 @@ fn a_snapshot_reads_rewritten_tables_in_a_newer_transaction() {
          CREATE TABLE small (id int PRIMARY KEY, n int); CREATE TABLE swapped (id int PRIMARY KEY);
          CREATE TABLE untouched (id int PRIMARY KEY);
          INSERT INTO parted VALUES (1); INSERT INTO small VALUES (1); INSERT INTO swapped VALUES (1);
-         INSERT INTO untouched VALUES (1); ANALYZE",
+         INSERT INTO untouched VALUES (1); CREATE TABLE vacuumed (id int); INSERT INTO vacuumed VALUES (1); ANALYZE",
     );
     let mut gate = server.transaction("COMMIT; SELECT pg_advisory_lock(1)");
     let keys = [
@@ -62,6 +62,8 @@ fn a_snapshot_reads_rewritten_tables_in_a_newer_transaction() {
          CREATE TABLE new (LIKE swapped INCLUDING ALL); INSERT INTO new TABLE swapped;
          DROP TABLE swapped; ALTER TABLE new RENAME TO swapped",
     );
+    server.sql("INSERT INTO vacuumed VALUES (2)");
+    server.sql("VACUUM FULL vacuumed");
     gate.run("SELECT pg_advisory_unlock(1)").unwrap();
 
     until("the stream follows the snapshot", || {
@@ -69,7 +71,7 @@ fn a_snapshot_reads_rewritten_tables_in_a_newer_transaction() {
         !ids(&records, "untouched", "c").is_empty()
     });
     assert_eq!(ids(&records, "divided", "r"), (1..=200).collect::<Vec<_>>());
-    for table in ["a_gate", "parted", "small", "swapped", "untouched"] {
+    for table in ["a_gate", "parted", "small", "swapped", "untouched", "vacuumed"] {
         assert_eq!(ids(&records, table, "r"), [1], "{table}");
     }
 
