@@ -310,7 +310,6 @@ impl Shell {
 
     async fn compare_clocks(&mut self) -> Result<()> {
         const WHAT: &str = "the server's time";
-        const QUERY: &str = "SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(3)) DIV 1000";
         const INTERVAL: Duration = Duration::from_secs(60);
 
         if self.compared_clocks_at.is_some_and(|at| at.elapsed() < INTERVAL) {
@@ -318,10 +317,7 @@ impl Shell {
         }
 
         let at = Instant::now();
-        let query = async { self.control.query(QUERY).await.during("reading the server's time") };
-        let rows = self.settings.watched(WHAT, query).await?;
-
-        if let Some(server_ms) = rows.first().and_then(|row| row.text(0)?.parse().ok()) {
+        if let Some(server_ms) = self.settings.watched(WHAT, server::time_ms(&mut self.control)).await? {
             self.settings.progress.server_time(at, server_ms);
         }
         self.compared_clocks_at = Some(at);

@@ -36,6 +36,8 @@ pub(crate) struct ServerFacts {
     pub databases: Vec<String>,
     /// Whether it replicates from another server.
     pub is_replica: bool,
+    /// How far its clock is ahead of the worker's, or 0.
+    pub ahead_micros: i64,
 }
 
 /// How the stream continues from a stored position.
@@ -192,6 +194,7 @@ mod tests {
             ignored_databases: Vec::new(),
             databases: Vec::new(),
             is_replica: false,
+            ahead_micros: 0,
         };
         let given =
             [("topic.prefix", "p"), ("database.hostname", "h"), ("database.user", "u"), ("database.server.id", "5")];

@@ -96,6 +96,8 @@ pub(crate) struct Machine {
     delivered: Option<LogPosition>,
     /// The end of the binlog when this machine began.
     backlog_end: LogPosition,
+    /// See [`ServerFacts::ahead_micros`].
+    ahead_micros: i64,
     lag: Duration,
     is_done: bool,
 }
@@ -144,6 +146,7 @@ impl Machine {
             is_resending: false,
             delivered: None,
             backlog_end: facts.files.last().cloned().unwrap_or_default(),
+            ahead_micros: facts.ahead_micros,
             lag: Duration::ZERO,
             is_done: false,
         };
@@ -406,6 +409,7 @@ impl Machine {
     }
 
     fn apply(&mut self, step: Step, now: Now) -> Result<()> {
+        let server_micros = now.nanos / 1000 + self.ahead_micros;
         let capture = &mut self.capture;
         match step {
             Step::Advance(position) => {
@@ -424,7 +428,7 @@ impl Machine {
             }
             Step::Repeats(end) => capture.offset.repeats_until = capture.offset.repeats_until.take().max(Some(end)),
             Step::Begin(mut header) => {
-                if let Some(micros) = commit_time(header.logged_micros, &self.backlog_end, capture, now) {
+                if let Some(micros) = commit_time(header.logged_micros, &self.backlog_end, capture, server_micros) {
                     header.moment.micros = micros;
                     header.has_commit_time = true;
                 }
@@ -440,7 +444,7 @@ impl Machine {
                 let committed = if self.changes.is_open() {
                     capture.offset.clock.0
                 } else {
-                    commit_time(logged_micros, &self.backlog_end, capture, now)
+                    commit_time(logged_micros, &self.backlog_end, capture, server_micros)
                 };
                 let micros = committed.unwrap_or(micros);
 
@@ -674,9 +678,14 @@ impl Machine {
 }
 
 /// The time of the transaction at the offset's position. `None` without a preset, where events have Debezium's times.
-fn commit_time(logged_micros: i64, backlog_end: &LogPosition, capture: &mut Capture, now: Now) -> Option<i64> {
+fn commit_time(
+    logged_micros: i64,
+    backlog_end: &LogPosition,
+    capture: &mut Capture,
+    server_micros: i64,
+) -> Option<i64> {
     let Offset { position, clock, .. } = &mut capture.offset;
     let is_backlog = position.log < *backlog_end;
 
-    capture.history.has_preset().then(|| clock.advance(logged_micros, now.nanos / 1000, is_backlog))
+    capture.history.has_preset().then(|| clock.advance(logged_micros, server_micros, is_backlog))
 }

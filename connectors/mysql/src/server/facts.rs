@@ -14,7 +14,10 @@ use crate::{
 };
 use levada_connector_api::Str;
 use levada_table_sync::setup::survey::MYSQL_INSTANCE;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
 /// The interval at which an idle server reports its position.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -113,6 +116,7 @@ pub(crate) async fn facts(server: &Server, session: &mut Session, streams: bool)
         ignored_databases: Vec::new(),
         databases: Vec::new(),
         is_replica: false,
+        ahead_micros: 0,
     };
     if !streams || facts.variable("log_bin") != "ON" {
         return Ok(facts);
@@ -132,5 +136,16 @@ pub(crate) async fn facts(server: &Server, session: &mut Session, streams: bool)
         facts.purged = rows.first().and_then(|row| GtidSet::parse(Flavor::MySql, row.text(0)?).ok());
     }
     facts.is_replica = is_replica(session).await?;
+
+    let worker_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+    facts.ahead_micros = time_ms(session).await?.map_or(0, |server_ms| (server_ms - worker_ms).max(0) * 1000);
     Ok(facts)
+}
+
+/// The time of the server's clock, in milliseconds since 1970.
+pub(crate) async fn time_ms(session: &mut Session) -> Result<Option<i64>> {
+    const QUERY: &str = "SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(3)) DIV 1000";
+
+    let rows = session.query(QUERY).await.during("reading the server's time")?;
+    Ok(rows.first().and_then(|row| row.text(0)?.parse().ok()))
 }

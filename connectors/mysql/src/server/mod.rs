@@ -18,7 +18,7 @@ mod view;
 
 pub(crate) use catalog::{describe, describe_all, list_all_names, list_names, list_tables};
 pub(crate) use engines::indirect_tables;
-pub(crate) use facts::{Server, facts};
+pub(crate) use facts::{Server, facts, time_ms};
 pub(crate) use hidden::find_vanished;
 pub(crate) use indexes::index_parts;
 pub(crate) use jobs::Jobs;

@@ -238,7 +238,8 @@ impl Stream {
         capture.output.emitter.set_time(time.0);
         match message {
             Message::Begin { commit, commit_micros, xid } => {
-                self.transactions.begin(capture, lsn, Transaction { xid, commit, micros: commit_micros, origin: None });
+                let transaction = Transaction { xid, commit, micros: commit_micros, origin: None };
+                self.transactions.begin(capture, lsn, transaction, self.throttle.last_sent());
                 capture.incomplete.begin(xid, commit);
                 self.overlap.begin(xid, commit);
                 self.throttle.began(commit_micros, now.elapsed);

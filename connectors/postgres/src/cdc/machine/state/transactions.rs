@@ -74,15 +74,16 @@ impl Transactions {
         self.sent_before.zip(self.open.as_ref()).is_some_and(|(mut sent, open)| sent.is_of(open.xid) && sent.has(lsn))
     }
 
-    /// A transaction begins at `lsn`.
-    pub(crate) fn begin(&mut self, capture: &mut Capture, lsn: u64, mut transaction: Transaction) {
+    /// A transaction begins at `lsn`. The server has sent it at `sent_micros` of its own clock.
+    pub(crate) fn begin(&mut self, capture: &mut Capture, lsn: u64, mut transaction: Transaction, sent_micros: i64) {
         let xid = transaction.xid;
         let log = &mut capture.ledger.log;
 
         // A transaction that a subscription has applied has the time of its commit on the publisher (invariant 25).
         if capture.config.preset.name.is_some() {
             let is_backlog = transaction.commit < self.log_end_at_start;
-            transaction.micros = log.clock.advance(transaction.micros, capture.output.emitter.now_micros(), is_backlog);
+            let now_micros = sent_micros.max(capture.output.emitter.now_micros());
+            transaction.micros = log.clock.advance(transaction.micros, now_micros, is_backlog);
         }
 
         (log.tx_id, log.micros) = (Some(i64::from(xid)), transaction.micros);

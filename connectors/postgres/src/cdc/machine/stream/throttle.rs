@@ -56,6 +56,11 @@ impl ReadThrottle {
         self.sent = micros;
     }
 
+    /// That time of the last message.
+    pub(crate) fn last_sent(&self) -> i64 {
+        self.sent
+    }
+
     /// Records the commit time of the transaction that the message began, on the same clock.
     pub(crate) fn began(&mut self, committed: i64, now: Duration) {
         let on = self.is_local && self.sent.saturating_sub(committed) > FAR_BEHIND && self.off_until <= now;

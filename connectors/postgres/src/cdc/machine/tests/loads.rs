@@ -4,6 +4,7 @@ use super::{
     server::{A, B, KEEPS_LARGE_VALUES, Write, put},
     world::{CHANGES, ONE_BY_ONE, Step, World},
 };
+use crate::{cdc::machine::now::WallTime, net::PG_EPOCH_MICROS};
 use levada_connector_api::Value;
 use levada_table_sync::format::{DeleteLimit, RefillMark};
 use std::time::Duration;
@@ -193,4 +194,17 @@ fn a_new_stream_stores_its_offset_although_the_wal_is_idle() {
     world.commit();
     world.settle();
     assert!(world.runtime.uncommitted.is_empty());
+}
+
+#[test]
+fn a_commit_keeps_its_time_if_the_clock_of_its_server_is_ahead() {
+    let mut world = world(&[]);
+    world.now.wall = WallTime(0);
+    settle(&mut world);
+
+    world.server.run(A, [put(1, 0)]);
+    settle(&mut world);
+    world.commit();
+
+    assert!(world.stored().log.clock.0 >= Some(PG_EPOCH_MICROS));
 }

@@ -27,6 +27,9 @@ use std::{
     time::Duration,
 };
 
+/// The time of the server's clock, which stands at that of all its commits.
+const SERVER_MICROS: i64 = 1_700_000_000_000_000;
+
 const VERSION: u32 = 160_000;
 
 /// What a step has done.
@@ -455,7 +458,7 @@ impl Shell<'_> {
             return streaming.machine.handle_response(response, *self.now).map(|()| Step::OtherCommand);
         }
         if let Some((start, message)) = self.next_message(streaming)? {
-            streaming.machine.frame(Frame::Data { start, sent: 0, message }, *self.now)?;
+            streaming.machine.frame(Frame::Data { start, sent: SERVER_MICROS, message }, *self.now)?;
             return Ok(Step::Message);
         }
         assert!(streaming.files.is_empty(), "a transaction that has ended still has its file");
