@@ -5,11 +5,7 @@
 
 use crate::{
     catalog::TableId,
-    cdc::{
-        server::{LogEnd, Published},
-        settings::Settings,
-        shared::Shared,
-    },
+    cdc::{server::LogEnd, settings::Settings, shared::Shared},
     error::Result,
     net::Sql,
 };
@@ -23,9 +19,8 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    /// Takes the tables that have moved between two listings.
-    pub(super) async fn observe(&mut self, sql: &Sql, before: &Published, now: &Published) -> Result<()> {
-        let moved = now.moved_since(before);
+    /// Takes the tables that have `moved` since the last listing.
+    pub(super) async fn observe(&mut self, sql: &Sql, moved: Vec<TableId>) -> Result<()> {
         if !moved.is_empty() {
             self.until = LogEnd::read(sql).await?.flush(sql).await?.0;
             self.tables.extend(moved);

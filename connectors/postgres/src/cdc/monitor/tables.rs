@@ -117,11 +117,12 @@ impl Tables {
         }
 
         // A new member is read at once, and a table's first scan reports no change. If that scan waited for its pause, it
-        // would hide every migration since the read.
-        if config.reloads_new_tables() && now.has_new_members(before) {
+        // would hide every migration since the read. A moved table needs a history to be compared.
+        let moved = now.moved_since(before);
+        if (config.reloads_new_tables() && now.has_new_members(before)) || !moved.is_empty() {
             settings.table_changes.scan(sql, version, Continuity::Streamed, &settings.problems).await?;
         }
-        self.moves.observe(sql, before, &now).await?;
+        self.moves.observe(sql, moved).await?;
         shared.set_published(now.clone());
 
         let mut captured = Vec::new();
