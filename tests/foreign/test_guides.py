@@ -121,7 +121,7 @@ def test_a_history_in_iceberg(node, shop):  # noqa: F811
 
 def test_masks(node, shop):  # noqa: F811
     shop.sql("CREATE TABLE people (id int PRIMARY KEY, email text, tax_id text);"
-             "INSERT INTO people VALUES (1, 'ada@example.com', '12-345')", "shop")
+             "INSERT INTO people VALUES (1, 'ada@example.com', '12-345'); CREATE TABLE sessions (id int PRIMARY KEY)", "shop")
 
     source, _ = curl_bodies("database-to-files")
     rules = json.loads(printed("masking")[0])
