@@ -239,6 +239,11 @@ impl TableChanges {
         self.histories().with_exposed_rows().map(str::to_owned).collect()
     }
 
+    /// Whether a table with this name has been captured.
+    pub(crate) fn has_history(&self, table: &TableId) -> bool {
+        self.histories().contains(&table.to_string())
+    }
+
     /// The captured tables other than these.
     pub(crate) fn captured_except(&self, names: &BTreeSet<&str>) -> BTreeSet<String> {
         self.histories().captured().filter(|name| !names.contains(name)).map(str::to_owned).collect()

@@ -4,9 +4,8 @@
 use crate::{
     catalog::{Publication, TableId},
     cdc::{server::Published, settings::Settings},
-    error::{Error, Result},
+    error::Result,
     net::Sql,
-    offset,
     table_reports::{TableProblem, reports},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind};
@@ -21,7 +20,7 @@ pub(super) async fn report(
     now: &Published,
     is_restricted: bool,
 ) -> Result<()> {
-    let Settings { config, filters, context, problems, .. } = settings;
+    let Settings { config, filters, problems, table_changes, .. } = settings;
     if !is_restricted || now.tables().is_some() {
         problems.set(PROBLEM, Vec::new());
         return Ok(());
@@ -31,9 +30,8 @@ pub(super) async fn report(
     let mut excepted = publication.candidates(sql, version).await?;
     excepted.retain(|(oid, id)| !now.contains(*oid) && filters.table_with_id(*oid, &id.schema, &id.name));
 
-    let offsets = context.stored_offsets().map_err(|error| Error::Setup(error.to_string()))?;
-    let histories = offset::histories(&config.capture.topic_prefix, &offsets);
-    excepted.retain(|(_, id)| histories.contains_key(&id.to_string()));
+    // A read of the stored offsets would block the reader's thread, and can then wait for ever.
+    excepted.retain(|(_, id)| table_changes.has_history(id));
 
     let cause = format!("no longer captured, because of the EXCEPT clause of publication {}", publication.name());
     let describe = |id: &TableId| TableProblem {
