@@ -101,7 +101,7 @@ impl Planner {
                 // A mask's result may not fit the column's own type.
                 sql_type: if mask.is_some() { "text".to_owned() } else { described_type(column) },
                 declared: (mask.is_none() && !is_encoded).then_some(declared),
-                chosen_for: None,
+                ..ColumnDescription::default()
             });
             row.fields.push(Field { name: field, schema: Arc::new(schema) });
         }

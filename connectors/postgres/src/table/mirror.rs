@@ -123,7 +123,7 @@ impl Builder {
                         _ => built_in_type(types, kind.0, kind.1),
                     },
                     declared: own.declared.clone().filter(|_| column.plan.mask.is_none()),
-                    chosen_for: None,
+                    ..ColumnDescription::default()
                 });
             }
             columns.push(column);

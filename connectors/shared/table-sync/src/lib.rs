@@ -40,6 +40,7 @@ pub use change::{
     LogRepair, StreamEvent, Unlogged,
     doubts::Doubts,
     earlier_files::EarlierFiles,
+    repair_end::RepairEnd,
     restore_suspicion::{RestoreSuspicion, SuspicionKind},
 };
 pub use history::{Continuity, Histories, Scan, TABLE_KEY};

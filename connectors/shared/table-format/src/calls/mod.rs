@@ -5,6 +5,7 @@
 mod column_ends;
 mod endpoint_fault;
 mod failure;
+mod marking;
 mod skips;
 mod stops;
 mod stored_offsets;
@@ -13,6 +14,7 @@ mod target_check;
 pub use column_ends::{ColumnEnd, ColumnEnds, ReadColumnEnds};
 pub use endpoint_fault::EndpointFault;
 pub use failure::{FailureClass, TableFailure, TableId};
+pub use marking::{Marking, ReadMarking};
 pub use skips::{FindSkippedChange, HasOpenGap, ReadSettledTime};
 pub use stops::{CheckTable, ReportStops, Retry, StopReporter, StoppedTable};
 pub use stored_offsets::{AlterOffsetsStep, FindReplayStart};

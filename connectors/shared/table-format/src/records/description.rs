@@ -42,6 +42,24 @@ pub struct Description {
     /// The numbers of the columns that the source may generate, if it knows them. They too change without a new version.
     #[serde(skip_serializing_if = "is_default")]
     pub generated: Option<Vec<i32>>,
+    /// Only in a change log: whether the source no longer captures a table for this topic.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_gone: bool,
+    /// Only in a change log: the topic that gets the rows of a gone table that was renamed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub successor: Option<String>,
+    /// Only in a change log: whether the sinks keep the rows of dropped partitions, which no read sends again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_archive: bool,
+    /// Only in a change log: the fields that earlier events had, and whose values no row needs any more.
+    #[serde(skip_serializing_if = "is_default")]
+    pub former_fields: Vec<String>,
+    /// Only in a change log: the condition that the rows of the events meet.
+    #[serde(skip_serializing_if = "is_default")]
+    pub row_filter: Option<String>,
+    /// Only in a change log: whether transforms may give the events other fields than the announced ones. The worker sets it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_transformed: bool,
 }
 
 /// A column of a [`Description`].
@@ -66,6 +84,21 @@ pub struct ColumnDescription {
     /// from an earlier release.
     #[serde(skip_serializing_if = "is_default")]
     pub chosen_for: Option<u32>,
+    /// Only in a change log: the kind of its mask. Nothing here depends on a salt (invariant 16).
+    #[serde(skip_serializing_if = "is_default")]
+    pub mask: Option<MaskKind>,
+}
+
+/// What a mask does to the values of a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MaskKind {
+    /// It replaces them by asterisks, or by null.
+    Constant,
+    /// It replaces them by their hashes.
+    Hash,
+    /// It keeps only their first characters.
+    Truncation,
 }
 
 impl ColumnDescription {
@@ -89,6 +122,11 @@ impl Description {
     /// Stores it in a row schema.
     pub fn attach(&self, row: &mut Schema) {
         row.parameters.insert(PARAMETER.to_owned(), serde_json::to_string(self).unwrap_or_default());
+    }
+
+    /// Takes it out of a row schema, which is then that of a change log's events.
+    pub(super) fn detach(row: &mut Schema) -> Option<Result<Self, serde_json::Error>> {
+        row.parameters.remove(PARAMETER).map(|text| serde_json::from_str(&text))
     }
 
     /// The table's qualified name.

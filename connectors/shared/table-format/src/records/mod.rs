@@ -3,7 +3,7 @@
 //! | Preset | What its records carry |
 //! |---|---|
 //! | `mirror` | Each row schema has a [`Description`] of the table. An [`announcement()`] brings a new schema when no row does, and [`ResyncMark`] marks the records that replace all rows. |
-//! | `changes` | A [`RefillMark`] frames the rows of a table that is sent again. |
+//! | `changes` | A [`TableAnnouncement`] describes the table whenever that changes. A [`RefillMark`] frames the records that readers must not see in part. |
 //! | `table` | [`keyed_rows`] names the key and the owner of each row. |
 
 mod announcement;
@@ -19,18 +19,20 @@ pub mod keyed_rows;
 mod open_refill;
 mod refill;
 mod resync;
+mod table_announcement;
 
 pub use announcement::{StoredSchema, announced_schema, announcement, is_announcement};
 pub use constants::Constants;
 pub use declared::{DeclaredType, Family, Partition};
 pub use delete_limit::{DeleteLimit, TooManyDeletes};
-pub use description::{ColumnDescription, Description};
+pub use description::{ColumnDescription, Description, MaskKind};
 pub use distinct_rows::DistinctRows;
 pub use event::{is_repair, is_snapshot, operation};
 pub use headers::{header_text, text_header};
 pub use open_refill::OpenRefill;
 pub use refill::{RefillMark, TakesRefillEnds};
 pub use resync::ResyncMark;
+pub use table_announcement::{TableAnnouncement, TakesAnnouncements};
 
 /// The tables in which a JDBC sink keeps its state.
 pub const JDBC_STATE_TABLES: [&str; 4] = ["connect_offsets", "levada_tables", "levada_position", "levada_consistency"];

@@ -5,6 +5,7 @@ pub(crate) mod doubts;
 pub(crate) mod earlier_files;
 pub(crate) mod log_repair;
 mod model;
+pub(crate) mod repair_end;
 pub(crate) mod restore_suspicion;
 mod scope;
 mod subject;

@@ -99,6 +99,9 @@ pub struct History {
     /// (invariant 16).
     #[serde(skip_serializing_if = "is_default")]
     pub has_exposed_rows: bool,
+    /// Whether its sinks keep the previous table until the worker sends a [`RepairEnd`](crate::RepairEnd).
+    #[serde(rename = "levada_withheld", skip_serializing_if = "is_default")]
+    pub awaits_repair_end: bool,
     /// How a change log's events differ from the identity.
     #[serde(skip_serializing_if = "is_default")]
     pub written: Written,

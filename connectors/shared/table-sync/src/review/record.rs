@@ -45,6 +45,8 @@ pub struct TableRecord {
     pub is_keyless: bool,
     /// See [`History::has_exposed_rows`].
     pub has_exposed_rows: bool,
+    /// See [`History::awaits_repair_end`].
+    pub awaits_repair_end: bool,
     /// Whether its change logs keep the rows of dropped partitions as an archive.
     pub has_archive: bool,
     /// See [`History::inherited_at`].
@@ -92,6 +94,7 @@ impl TableRecord {
         let has_key = history.has_key();
         let is_keyless = !has_key && history.identity.is_some();
         let has_exposed_rows = history.has_exposed_rows;
+        let awaits_repair_end = history.awaits_repair_end;
         let has_successor = history.has_successor;
         let revision = history.revision();
         let earlier_doubts = history.earlier_doubts;
@@ -118,6 +121,7 @@ impl TableRecord {
             has_key,
             is_keyless,
             has_exposed_rows,
+            awaits_repair_end,
             has_archive,
             inherited_at,
             is_read_with_children,
