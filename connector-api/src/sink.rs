@@ -9,7 +9,7 @@ use crate::{
     inventory::{Inventory, Pin, PinRequest, RecordOrigin},
     verify::Written,
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// A sink connector: checks configurations and divides the work. See [`crate::SourceConnector`] for the rules.
 pub trait SinkConnector: Send + Sync {
@@ -206,14 +206,6 @@ pub trait SinkTaskContext: Send + Sync {
         // A call that fails gives the cautious result.
         let has_older = calls::HasOlderWorkers {}.call(|name, request| self.extension(name, request));
         !matches!(has_older, Ok(None | Some(false)))
-    }
-
-    /// The columns that the tables of sources with `preset=changes` have lost, by topic: those that were dropped, renamed
-    /// or excluded, unless an archive needs them. It follows the database's catalog, which may be ahead of the records, or
-    /// a few seconds behind them. It is empty unless a sink [keeps current rows](crate::RowHandling::keeps_current_rows).
-    fn former_columns(&self) -> BTreeMap<String, Vec<String>> {
-        let former = calls::FormerColumns {}.call(|name, request| self.extension(name, request));
-        former.ok().flatten().unwrap_or_default()
     }
 
     /// Reports a failure outside of any call, such as that of a background thread. The task stops, also while it is idle or

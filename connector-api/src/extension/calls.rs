@@ -7,7 +7,6 @@ use crate::{
     verify::Written,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 // The calls to a connector that is not started.
 crate::declare_extensions! {
@@ -60,9 +59,6 @@ crate::declare_extensions! {
 
     /// [`SinkTaskContext::has_older_workers`](crate::SinkTaskContext::has_older_workers).
     pub HasOlderWorkers = "has_older_workers" {} -> bool;
-
-    /// [`SinkTaskContext::former_columns`](crate::SinkTaskContext::former_columns).
-    pub FormerColumns = "former_columns" {} -> BTreeMap<String, Vec<String>>;
 }
 
 /// What the worker needs of a [`KindSpec`](crate::KindSpec).

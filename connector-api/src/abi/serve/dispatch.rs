@@ -7,8 +7,8 @@ use crate::{
     extension::{
         Extension, Response,
         calls::{
-            BatchLayout, ExampleFile, Folders, FormerColumns, HasOlderWorkers, InputFiles, Pins, ReadInventory,
-            ReadProjection, RejectRecord, SetDiagnostics, SetState, WithdrawDiagnostic, WrittenOffsets,
+            BatchLayout, ExampleFile, Folders, HasOlderWorkers, InputFiles, Pins, ReadInventory, ReadProjection,
+            RejectRecord, SetDiagnostics, SetState, WithdrawDiagnostic, WrittenOffsets,
         },
         respond,
         verify::Open,
@@ -131,7 +131,6 @@ pub fn sink_context(context: &dyn SinkTaskContext, name: &str, request: &[u8]) -
 
     match name {
         HasOlderWorkers::NAME => respond(request, |HasOlderWorkers {}| Ok(context.has_older_workers())),
-        FormerColumns::NAME => respond(request, |FormerColumns {}| Ok(context.former_columns())),
         _ => context_calls!(context, name, request),
     }
 }
