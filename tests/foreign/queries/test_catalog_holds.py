@@ -6,6 +6,7 @@ transaction through the catalog must return one of those states. `LEVADA_TEST_SE
 import contextlib
 import os
 import random
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -16,7 +17,7 @@ from typing import Any
 import confluent_kafka
 import pytest
 from pyiceberg.catalog.rest import RestCatalog
-from pyiceberg.exceptions import BadRequestError
+from pyiceberg.exceptions import BadRequestError, NoSuchTableError
 
 from fixtures import levada
 from fixtures.changes.configs import create, database, pg, source  # noqa: F401
@@ -29,8 +30,9 @@ from fixtures.worker.health import health
 
 ROWS = 30
 TABLES = ["checking", "savings", "loans", "days"]
-COLUMNS = "id int PRIMARY KEY, amount decimal(12, 2) NOT NULL"
+COLUMNS = "id int PRIMARY KEY, amount decimal(12, 2) NOT NULL, note int NOT NULL DEFAULT 1"
 DAYS = 6
+MOVED = "moved"
 OUT_OF_STEP = "levada.out-of-step"
 # All queries go to one DuckDB process, so they take turns.
 QUERIES = ThreadPoolExecutor(1)
@@ -46,7 +48,9 @@ class Bank:
         self.server = server
         self.is_postgres = isinstance(server, postgres.Server)
         self.dice = random.Random(seed)
-        self.lock = threading.Lock()
+        self.lock = threading.RLock()
+        # The present name of each table.
+        self.names = {table: table for table in TABLES}
         # The number of the first commit with each state.
         self.states: dict[State, int] = {}
         self.commits = 0
@@ -69,9 +73,9 @@ class Bank:
 
     def commit(self, statements: str) -> None:
         """Runs statements of which at most one commit changes the tables."""
-        sums = " UNION ALL ".join(f"SELECT {index} AS n, count(*), coalesce(sum(amount), 0) FROM copy.{table}"
-                                  for index, table in enumerate(TABLES))
         with self.lock:
+            sums = " UNION ALL ".join(f"SELECT {index} AS n, count(*), coalesce(sum(amount), 0) FROM copy.{name}"
+                                      for index, name in enumerate(self.names.values()))
             lines = self.server.sql(f"{statements}; {sums} ORDER BY n").replace("|", "\t").splitlines()[-len(TABLES):]
             state = tuple((int(count), Decimal(amount)) for _, count, amount in map(str.split, lines))
 
@@ -80,9 +84,22 @@ class Bank:
 
     def transfer(self) -> None:
         amount = self.dice.randrange(100, 10**5) / 100
-        updates = (f"UPDATE copy.{table} SET amount = amount + {sign * amount} WHERE id = {ROWS - 1 - self.dice.randrange(3)}"
-                   for table, sign in zip(TABLES, (1, -1, 1, -1), strict=True))
-        self.commit(f"BEGIN; {'; '.join(updates)}; COMMIT")
+        with self.lock:
+            updates = (f"UPDATE copy.{name} SET amount = amount + {sign * amount} WHERE id = {ROWS - 1 - self.dice.randrange(3)}"
+                       for name, sign in zip(self.names.values(), (1, -1, 1, -1), strict=True))
+            self.commit(f"BEGIN; {'; '.join(updates)}; COMMIT")
+
+    def renaming(self, *pairs: tuple[str, str]) -> str:
+        """Statements that rename tables in one commit."""
+        if self.is_postgres:
+            return "; ".join(f"ALTER TABLE copy.{old} RENAME TO {new}" for old, new in pairs)
+        return "RENAME TABLE " + ", ".join(f"copy.{old} TO copy.{new}" for old, new in pairs)
+
+    def rename(self, table: str, name: str) -> None:
+        with self.lock:
+            statement = self.renaming((self.names[table], name))
+            self.names[table] = name
+            self.commit(statement)
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -114,7 +131,8 @@ class Run:
         self.reader = reader
         self.node = daemons()
         self.dropped_days = 0
-        self.converted: set[str] = set()
+        # While a table is renamed, readers use either of its names, and may find no table with that name.
+        self.renamed: str | None = None
         # While the node is killed, a transaction may fail.
         self.kills = 0
 
@@ -131,8 +149,9 @@ class Run:
 
     def read(self, pause_ms: int = 0) -> int:
         """The commit that one transaction sees. A row with a NULL does not count, so a column without its values shows."""
+        names = {table: self.dice.choice([table, MOVED]) if table == self.renamed else table for table in TABLES}
         reads = [f"INSERT INTO report SELECT {TABLES.index(table)}, count(*), coalesce(sum(amount), 0) "
-                 f"FROM shop.copy.{table} WHERE COLUMNS(*) IS NOT NULL" for table in self.dice.sample(TABLES, len(TABLES))]
+                 f"FROM shop.copy.{names[table]} WHERE COLUMNS(*) IS NOT NULL" for table in self.dice.sample(TABLES, len(TABLES))]
         reads[1:1] = [f"SELECT sleep_ms({pause_ms})"] if pause_ms else []
 
         rows = self.query(f"BEGIN; CREATE TEMP TABLE report (n int, count bigint, amount decimal(18, 2)); {'; '.join(reads)};"
@@ -149,7 +168,9 @@ class Run:
                 try:
                     commit = self.read(self.dice.choice([0, 0, 400]))
                 except AssertionError as error:
-                    if "never had" in str(error) or (kills == self.kills and kills % 2 == 0):
+                    is_killed = kills != self.kills or kills % 2 == 1
+                    is_renamed = self.renamed and re.search(rf"\b({self.renamed}|{MOVED})\b", str(error))
+                    if "never had" in str(error) or not (is_killed or is_renamed):
                         raise
                 else:
                     if wanted and commit > wanted["commit"]:
@@ -165,6 +186,10 @@ class Run:
             finally:
                 wanted.update(commit=self.bank.commits, deadline=time.monotonic() + 120)
             reader.result()
+
+        if self.renamed:
+            self.renamed = None
+            self.catch_up()
 
     def why(self) -> str:
         return " ".join(cli(self.node, "why").stdout.split())
@@ -191,21 +216,38 @@ class Run:
         consumer.commit(offsets=[confluent_kafka.TopicPartition(f"shop.copy.{table}", 0, 1)], asynchronous=False)
         consumer.close()
 
+    def column(self, table: str, position: int, attribute: str) -> str:
+        return str(self.bank.server.sql(f"SELECT {attribute} FROM information_schema.columns "
+                                        f"WHERE table_schema = 'copy' AND table_name = '{table}' AND ordinal_position = {position}"))
+
     def convert(self, table: str) -> None:
         """Rounds every amount, or allows cents again."""
-        self.converted ^= {table}
-        kind = f"decimal(12, {0 if table in self.converted else 2})"
+        kind = f"decimal(12, {2 - int(self.column(table, 2, 'numeric_scale'))})"
         self.bank.commit(f"ALTER TABLE copy.{table} " + (f"ALTER amount TYPE {kind}" if self.bank.is_postgres else f"MODIFY amount {kind} NOT NULL"))
 
     def swap(self, table: str) -> None:
         """As dbt replaces a model."""
-        if self.bank.is_postgres:
-            renames = f"ALTER TABLE copy.{table} RENAME TO former; ALTER TABLE copy.rebuilt RENAME TO {table}"
-        else:
-            renames = f"RENAME TABLE copy.{table} TO copy.former, copy.rebuilt TO copy.{table}"
-
-        self.converted.discard(table)
+        renames = self.bank.renaming((table, "former"), ("rebuilt", table))
         self.bank.commit(f"CREATE TABLE copy.rebuilt ({COLUMNS}); {self.bank.filling('rebuilt')}; {renames}; DROP TABLE copy.former")
+
+    def exchange_names(self, table: str) -> None:
+        other = self.dice.choice([other for other in TABLES[:-1] if other != table])
+        self.bank.commit(self.bank.renaming((table, "parked"), (other, table), ("parked", other)))
+
+    def rename_table(self, table: str) -> None:
+        """Renames a table, and renames it back once the catalog has the new name. Each rename is a gone table and a new one."""
+        def is_listed() -> bool:
+            with contextlib.suppress(NoSuchTableError):
+                return not self.failure(MOVED)
+            return False
+
+        self.renamed = table
+        self.bank.rename(table, MOVED)
+        levada.wait_for(is_listed, 120, self.why)
+        self.bank.rename(table, table)
+
+    def rename_column(self, table: str) -> None:
+        self.bank.commit(f"ALTER TABLE copy.{table} RENAME COLUMN {self.column(table, 3, 'column_name')} TO note{self.bank.commits}")
 
     def add_column(self, table: str) -> None:
         self.bank.commit(f"ALTER TABLE copy.{table} ADD c{self.bank.commits} int DEFAULT 7")
@@ -254,11 +296,11 @@ class Run:
 
 Event = Callable[[Run, str], None]
 ALL: list[Event] = [Run.convert, Run.swap, Run.add_column, Run.drop_partition, Run.refill, Run.compact, Run.resynchronize,
-                    Run.kill_in_repair, Run.lose_slot]
+                    Run.kill_in_repair, Run.lose_slot, Run.exchange_names, Run.rename_table, Run.rename_column]
 
 
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
-def test_a_transaction_sees_one_state_through_a_conversion_a_swap_and_a_new_column(daemons: Any, pg: Any, database: Any) -> None:  # noqa: F811
+def test_a_transaction_sees_one_state_through_conversions_swaps_and_changed_columns(daemons: Any, pg: Any, database: Any) -> None:  # noqa: F811
     # A run mostly waits, so both databases have theirs at the same time.
     pg.sql("CREATE SCHEMA copy")
     runs = [Run(daemons, server) for server in (pg, database)]
@@ -272,13 +314,14 @@ def test_a_transaction_sees_one_state_through_a_conversion_a_swap_and_a_new_colu
             run.convert("checking")
             run.swap("savings")
             run.add_column("loans")
+            run.rename_column("days")
 
 
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=SLOW) for seed in SEEDS])
 @pytest.mark.parametrize("reader", [DUCKDB, OLDEST_DUCKDB])
 def test_a_transaction_sees_one_state_through_all_events(daemons: Any, database: Any, reader: str, seed: int) -> None:  # noqa: F811
     # With a list of tables, a swapped table is not published at first.
-    keys = {"table.include.list": f"copy[.]({'|'.join(TABLES)})"} if reader == OLDEST_DUCKDB else {}
+    keys = {"table.include.list": f"copy[.]({'|'.join([*TABLES, MOVED])})"} if reader == OLDEST_DUCKDB else {}
     run = Run(daemons, database, seed, reader, **keys)
     run.catch_up()
 
