@@ -28,10 +28,14 @@ PAGE_ROUTES = ["/v1/pipelines/shop", "/v1/connectors/shop/health", "/v1/connecto
 
 
 def wait_for_records(run: Run, records: int) -> None:
-    """Waits until the sink has read the records. The last release may never write their files."""
+    """Waits until the sink has read the records. The last release may never write their files.
+
+    Announcements count as records, and the last release writes none. So the count must also have stopped growing.
+    """
     def are_read() -> bool:
+        before = sum(run.node.records_by_task())
         time.sleep(POLL_SECONDS)
-        return sum(run.node.records_by_task()) >= records
+        return sum(run.node.records_by_task()) == before >= records
 
     run.node.wait(are_read, f"the sink has read {records} records")
 

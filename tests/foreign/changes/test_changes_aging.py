@@ -7,6 +7,7 @@ import duckdb
 import pytest
 
 from fixtures import levada
+from fixtures.changes.announcements import events
 from fixtures.changes.change_files import eventually
 from fixtures.changes.comparison import ROWS, create_tables
 from fixtures.changes.configs import FILES, SINK, create, database, pg, source  # noqa: F401
@@ -91,7 +92,7 @@ def test_a_new_sink_has_a_gap_only_where_records_expired_unread(daemons: Any, pg
         pipe.worker.delete(sink)
 
     pg.sql("UPDATE copy.lost SET n = -1")
-    eventually(lambda: pipe.worker.get("/v1/topics/shop.copy.lost").body["partitions"][0]["end"] > 2 * ROWS, True, pipe.worker)
+    eventually(lambda: len(events(pipe.daemon.bootstrap, "shop.copy.lost")), 2 * ROWS, pipe.worker)
     for table in ("t", "lost"):
         expire(pipe.daemon, f"shop.copy.{table}")
 

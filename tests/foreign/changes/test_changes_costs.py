@@ -11,6 +11,7 @@ import pytest
 
 from fixtures import levada, prometheus
 from fixtures.broker.topics import committed_records
+from fixtures.changes.announcements import events, is_event
 from fixtures.changes.change_files import current_rows, eventually
 from fixtures.changes.configs import FILES, create, database, pg, source  # noqa: F401
 from fixtures.databases.round_trips import recorded
@@ -34,10 +35,10 @@ def test_a_trickle_shares_its_commits(daemons, database):
         database.sql(f"INSERT INTO copy.orders VALUES ({key})")
     wait_for_ids(daemon, worker, "copy.orders", range(31))
 
-    # A slow machine may have more commits, but no more than one in each interval.
+    # A slow machine may have more commits, but no more than one in each interval. The announcement may have its own.
     records, end_offset = committed_records(daemon, "shop.copy.orders")
-    assert len(records) == 31
-    assert end_offset - len(records) <= time.monotonic() - began + 2
+    assert list(map(is_event, records)) == [False] + [True] * 31
+    assert end_offset - len(records) <= time.monotonic() - began + 3
 
 
 def test_the_lists_of_tables_are_stored_only_when_they_change(daemons, pg):
@@ -86,7 +87,7 @@ def test_the_lists_of_tables_are_stored_only_when_they_change(daemons, pg):
     assert worker.call("PATCH", "/connectors/shop/offsets", offsets).status == 200
     worker.put("/connectors/shop/resume")
     insert_until_delta()
-    assert len(committed_records(daemon, "shop.public.t0")[0]) == len(keys)
+    assert len(events(daemon.bootstrap, "shop.public.t0")) == len(keys)
 
 
 def test_a_given_publication_is_read_by_pages_and_a_part_opens_in_one_round_trip(daemons, pg):
@@ -142,8 +143,8 @@ def test_an_idle_source_reads_no_column_of_other_tables(daemons, pg):
         levada.wait_for(lambda: read_during_checks() < 40 * 500, 150, "checks that read less than the other tables' columns")
 
 
-def insert_while_stopped(pg, worker, tables):
-    """One transaction with a row for each table, which the source finds whole when it resumes."""
+def run_while_stopped(pg, worker, statement, tables):
+    """One transaction with the statement for each table, which the source finds whole when it resumes."""
     def are_read():
         offsets = worker.get("/connectors/shop/offsets").text
         return '"lsn"' in offsets and 'loads"' not in offsets
@@ -151,7 +152,7 @@ def insert_while_stopped(pg, worker, tables):
     levada.wait_for(are_read, 300, "the tables are read")
     worker.put("/connectors/shop/stop")
     worker.wait_for_states("shop", "STOPPED")
-    pg.sql("".join(f"INSERT INTO {table} VALUES (0);" for table in tables))
+    pg.sql("; ".join(map(statement.format, tables)))
     worker.put("/connectors/shop/resume")
 
 
@@ -160,12 +161,13 @@ def test_the_topics_and_schemas_of_a_batch_are_created_together_and_a_rejection_
         return sum(prometheus.Page(daemon.rest_url).values("kafka_network_requestmetrics_requests_total", request="CreateTopics"))
 
     tables = [f"t{number}" for number in range(20)]
-    pg.sql("".join(f"CREATE TABLE {table} (id int PRIMARY KEY);" for table in [*tables, "first", "bad", "last"]))
+    pg.sql("".join(f"CREATE TABLE {table} (id int PRIMARY KEY);" for table in tables))
     bad = {"topic.creation.groups": "bad", "topic.creation.bad.include": ".*bad", "topic.creation.bad.retention.ms": "long"}
     daemon = daemons()
     worker = create(daemon, shop=source(pg, **bad), lake=LAKE)
 
-    insert_while_stopped(pg, worker, tables)
+    # The announcements create the topics and the schemas of the keys, and the rows those of the values.
+    run_while_stopped(pg, worker, "INSERT INTO {} VALUES (0)", tables)
     for table in tables:
         wait_for_ids(daemon, worker, f"public.{table}", [0])
 
@@ -173,7 +175,7 @@ def test_the_topics_and_schemas_of_a_batch_are_created_together_and_a_rejection_
     assert requests() < len(tables)
     assert sum(b'"proposed"' in record.value() for record in committed_records(daemon, "_schemas")[0]) < len(tables)
 
-    insert_while_stopped(pg, worker, ["first", "bad", "last"])
+    run_while_stopped(pg, worker, "CREATE TABLE {0} (id int PRIMARY KEY); INSERT INTO {0} VALUES (0)", ["first", "bad", "last"])
     assert "could not create topic shop.public.bad" in worker.wait_for_failure("shop")
 
 
@@ -211,7 +213,7 @@ def test_large_rows_of_many_tables_take_bounded_memory(daemons, pg):
     with sampled_memory(daemon.pid) as megabytes:
         worker = create(daemon, shop=source(pg))
         assert worker.create("lake", LAKE | {"flush.size": str(rows + 1), "rotate.schedule.interval.ms": "-1"}).status == 201
-        insert_while_stopped(pg, worker, [f"t{table}" for table in range(tables)])
+        run_while_stopped(pg, worker, "INSERT INTO {} VALUES (0)", [f"t{table}" for table in range(tables)])
         levada.wait_for(lambda: written_rows() == tables * (rows + 1), 300, "all files are written")
 
     # The mapped code of a release build adds 70 MB.

@@ -70,7 +70,7 @@ def test_a_table_with_rows_in_a_dead_letter_queue_is_not_complete_after_a_restar
              "transforms.cast.spec": "code:int32"}
     pipe = Pipeline(daemons(), pg, FILES | queue)
 
-    # No table has a topic yet.
+    # No table has a row yet.
     assert is_complete("copy.t", "100s")
 
     pg.sql("INSERT INTO copy.t VALUES (1, 'no number')")

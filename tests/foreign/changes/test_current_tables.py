@@ -162,7 +162,7 @@ def test_excluded_renamed_and_replaced_columns_leave(daemons: Any, database: Any
 
 
 @pytest.mark.slow
-def test_behind_source_transforms_only_a_routed_table_keeps_a_column(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+def test_a_dropped_column_leaves_behind_source_transforms(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     for key, name in enumerate(["t_old", "u"]):
         pg.sql(f"CREATE TABLE {name} (id int PRIMARY KEY, a int); INSERT INTO {name} VALUES ({key}, 10)")
     chain = {"transforms": "h,r", "transforms.h.type": "InsertHeader", "transforms.h.header": "origin", "transforms.h.value.literal": "shop",
@@ -173,7 +173,8 @@ def test_behind_source_transforms_only_a_routed_table_keeps_a_column(daemons: An
 
     pg.sql("ALTER TABLE t_old DROP a; ALTER TABLE u DROP a")
     tables.expect("u", [(1,)])
-    tables.expect("t", [(0, 10)])
+    # No other table may write to the routed topic, so no row needs the column.
+    tables.expect("t", [(0,)])
 
 
 @pytest.mark.slow
@@ -190,6 +191,15 @@ def test_an_archive_keeps_its_columns(daemons: Any, pg: postgres.Server) -> None
     tables.expect("t", [(1, 10), (2, None)])
 
 
+def dismiss_changes(tables: Tables) -> bool:
+    """Accepts the tables as they are. Returns whether the source has reported a change so far."""
+    if not tables.worker.get("/v1/connectors/shop/table-changes").body:
+        return False
+
+    cli(tables.daemon, "resync", "shop", "--dismiss")
+    return True
+
+
 @pytest.mark.slow
 def test_a_value_of_a_new_type_leaves_the_table_whole_until_its_gap_is_dismissed(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 10), (2, 20)")
@@ -203,6 +213,9 @@ def test_a_value_of_a_new_type_leaves_the_table_whole_until_its_gap_is_dismissed
 
     [report] = problems(tables.worker, "lake", "gap")
     assert cli(tables.daemon, *report["diagnostic"]["remedies"][-1]["action"]["command"][1:]).returncode == 0
+
+    # The source has announced the conversion too, so readers keep the previous table until that is dismissed.
+    eventually(lambda: dismiss_changes(tables), True, tables.worker)
     tables.expect("t", [(1, "new", None), (2, None, 20)])
 
 
@@ -227,7 +240,7 @@ def test_two_rows_with_one_key_are_a_difference(daemons: Any, pg: postgres.Serve
     # The update has another key, so it replaces no row.
     pg.sql("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD k int NOT NULL DEFAULT 0, ADD PRIMARY KEY (id, k)")
     pg.sql("UPDATE t SET n = 3 WHERE id = 1")
-    eventually(lambda: tables.query("t", "SELECT count(*) FROM {table}"), [(3,)], tables.worker)
+    eventually(lambda: dismiss_changes(tables) and tables.query("t", "SELECT count(*) FROM {table}"), [(3,)], tables.worker)
     pg.sql("ALTER TABLE t DROP k, ADD PRIMARY KEY (id)")
     assert counts(verify(tables.daemon, DIFFERENT)) == {"t": 3}
 

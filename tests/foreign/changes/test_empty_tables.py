@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from fixtures.changes.announcements import events
 from fixtures.changes.change_files import eventually
 from fixtures.changes.configs import create, database, pg, source  # noqa: F401
 from fixtures.changes.current_tables import ADDED, Tables
@@ -101,7 +102,9 @@ def test_an_empty_table_has_the_columns_of_its_first_row(daemons: Any, database:
         views = cli(lakes.daemon, "pipelines", "sql", "shop", "--sink", sink).stdout
         joined = duckdb_query(lakes.warehouse, "", f"{views} SELECT empty.c0 FROM filled LEFT JOIN empty USING (id)")
         assert joined.to_pylist() == [{"c0": None}]
-    assert "shop.copy.empty" not in cli(lakes.daemon, "topics", "list").stdout
+    assert "shop.copy.empty" in cli(lakes.daemon, "topics", "list").stdout
+    assert "shop.copy.hidden" not in cli(lakes.daemon, "topics", "list").stdout
+    assert events(lakes.daemon.bootstrap, "shop.copy.empty") == []
 
     database.sql(f"INSERT INTO copy.empty VALUES {row}; INSERT INTO copy.bag VALUES (1)")
     lakes.wait_for_all()

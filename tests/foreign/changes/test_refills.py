@@ -9,6 +9,7 @@ import threading
 import pytest
 
 from fixtures import connect
+from fixtures.changes.announcements import MARK_HEADER, Announcement, header
 from fixtures.changes.change_files import eventually
 from fixtures.changes.configs import create, database, pg, source  # noqa: F401
 from fixtures.changes.pipeline import cli
@@ -30,9 +31,9 @@ def fill(server, table: str = "t", rows: int = ROWS) -> None:
 
 
 def marks(daemon) -> list[str]:
-    """The truncations, which are the topic's records without a key, and its end markers."""
-    records = ((record.key(), dict(record.headers() or []).get("__levada.reload")) for record in java_host.committed_records(daemon, TOPIC))
-    return [(mark or b"unmarked").decode() for key, mark in records if mark or key is None]
+    """The truncations, which are the topic's events without a key, and its end markers."""
+    records = (record for record in java_host.committed_records(daemon, TOPIC) if not Announcement.of(record))
+    return [header(record, MARK_HEADER) or "unmarked" for record in records if header(record, MARK_HEADER) or record.key() is None]
 
 
 class Warehouse:
@@ -210,11 +211,13 @@ def test_a_sink_that_takes_null_values_for_deletes_skips_the_end_marker(daemons,
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-def test_debeziums_sink_in_apaches_worker_loses_no_row_to_the_end_marker(daemons, pg, tmp_path):  # noqa: F811
+def test_debeziums_sink_in_apaches_worker_loses_no_row_to_an_announcement_or_the_end_marker(daemons, pg, tmp_path):  # noqa: F811
     pg.sql("CREATE SCHEMA copy")
     fill(pg)
     pg.sql("INSERT INTO copy.t VALUES (0, 'unknown')")
     target = Warehouse(pg)
+    # Without a filter, Debezium's sink fails at an announcement that precedes its table.
+    pg.sql("CREATE TABLE warehouse.t (LIKE copy.t INCLUDING ALL)")
     daemon = daemons()
     converters = {"key.converter": connect.JSON, "value.converter": connect.JSON}
     worker = create(daemon, shop=source(pg, **{"table.include.list": "copy.t"}, **converters))

@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from fixtures.changes.announcements import events
 from fixtures.changes.change_files import eventually
 from fixtures.changes.configs import FILES, create, pg, source  # noqa: F401
 from fixtures.changes.current_tables import CURRENT
@@ -22,7 +23,7 @@ def test_one_skipped_change_is_repaired_and_a_foreign_record_is_not(daemons: Any
         return str(done.stdout)
 
     def offsets(table: str) -> list[int]:
-        return [int(offset) for offset in cli(node, "consume", f"shop.public.{table}", "--format", "%o\\n").stdout.split()]
+        return [event.offset() for event in events(node.bootstrap, f"shop.public.{table}")]
 
     def ids() -> list[list[int]] | str:
         query = " UNION ALL ".join(f"SELECT '{table}' AS name, list(id ORDER BY id) AS ids FROM \"{table}\"" for table in TABLES)

@@ -222,19 +222,42 @@ def test_no_reader_sees_a_part_of_a_table(
         run.check_equal()
 
 
-@pytest.mark.slow
-def test_a_table_whose_end_marker_is_lost_is_read_again(daemons: Any, pg: Any) -> None:  # noqa: F811
-    filtered = {"transforms": "drop", "transforms.drop.type": "Filter", "transforms.drop.predicate": "empty",
-                "predicates": "empty", "predicates.empty.type": "RecordIsTombstone"}
-    pg.sql("CREATE SCHEMA copy")
-    run = Run(daemons(), pg, SEED, ["keyed"])
+def begin_slow_resync(node: levada.Daemon, server: Any) -> tuple[Run, concurrent.futures.Future[Any]]:
+    """Returns within a refill that only its end marker can finish, because no repair starts by itself."""
+    server.sql("CREATE SCHEMA copy")
+    run = Run(node, server, SEED, ["keyed"])
     run.lake.run("connectors", "config", "lake", "--set", "resync.automatic=false")
     run.lake.run("connectors", "config", "shop", "--set", "snapshot.max.rows.per.second=10")
     run.wait()
 
     command = run.threads.submit(cli, run.lake.node, "resync", "shop", "copy.keyed", "--yes")
     levada.wait_for(lambda: run.is_refilling("keyed"), 120, run.lake.why)
+    return run, command
+
+
+@pytest.mark.slow
+def test_an_end_marker_passes_a_transform_that_drops_tombstones(daemons: Any, pg: Any) -> None:  # noqa: F811
+    filtered = {"transforms": "drop", "transforms.drop.type": "Filter", "transforms.drop.predicate": "empty",
+                "predicates": "empty", "predicates.empty.type": "RecordIsTombstone"}
+    run, command = begin_slow_resync(daemons(), pg)
     assert run.lake.rest.call("PATCH", "/connectors/shop/config", filtered).status == 200
+    run.update()
+
+    command.result()
+    run.wait()
+    run.check_equal()
+
+
+@pytest.mark.slow
+def test_a_table_whose_end_marker_is_lost_is_read_again(daemons: Any, pg: Any) -> None:  # noqa: F811
+    run, command = begin_slow_resync(daemons(), pg)
+
+    # With this offset, the source continues the read, but does not know that the sinks wait for its end.
+    run.lake.run("connectors", "stop", "shop", "--wait")
+    offsets = run.lake.rest.get("/connectors/shop/offsets").body
+    del offsets["offsets"][0]["offset"]["levada_refills"]
+    assert run.lake.rest.call("PATCH", "/connectors/shop/offsets", offsets).status == 200
+    run.lake.run("connectors", "resume", "shop")
     run.update()
 
     for sink in run.lake.sinks:
@@ -242,7 +265,6 @@ def test_a_table_whose_end_marker_is_lost_is_read_again(daemons: Any, pg: Any) -
     run.check_whole()
     command.result()
 
-    assert run.lake.rest.call("PATCH", "/connectors/shop/config", dict.fromkeys(filtered)).status == 200
     run.lake.run("connectors", "config", "lake", "--set", "resync.automatic=true")
     run.wait()
     run.check_equal()

@@ -12,6 +12,7 @@ import pytest
 
 from fixtures import levada
 from fixtures.background import repeating
+from fixtures.broker import topics
 from fixtures.changes.change_files import eventually
 from fixtures.changes.configs import FILES, create, pg, source  # noqa: F401
 from fixtures.changes.slow_reads import Pipeline
@@ -90,11 +91,7 @@ def test_a_bad_record_within_a_chunk_fails_alone(daemons: Daemons, pg: postgres.
     daemon = daemons()
     worker = create(daemon, shop=source(pg) | FAST)
 
-    consumer = confluent_kafka.Consumer({"bootstrap.servers": daemon.bootstrap, "group.id": "copy"})
-    eventually(lambda: "shop.copy.items" in consumer.list_topics(timeout=30).topics, True, worker)
-    consumer.assign([confluent_kafka.TopicPartition("shop.copy.items", 0, 0)])
-    events = consumer.consume(rows, timeout=100)
-    consumer.close()
+    events = topics.read(daemon, "shop.copy.items", rows)
 
     producer = confluent_kafka.Producer({"bootstrap.servers": daemon.bootstrap, "enable.idempotence": True})
     for key, event in enumerate(events, start=1):
