@@ -57,10 +57,16 @@ impl Links {
         coverage
     }
 
-    /// Whether a view stops at a refill that has not ended.
-    pub(super) fn has_unfinished_refill(&self) -> bool {
-        let Some(newest) = self.linked.iter().max_by_key(|link| link.first) else { return false };
-        newest.refill.is_some() && self.unlinked.iter().all(|rows| *rows.end() < newest.first)
+    /// Whether the files end within a refill that has truncated the table, whose rows have therefore not all arrived.
+    /// After an announcement alone, the old rows and the later changes are the table that its repair compares.
+    pub(super) fn ends_within_read(&self, last_truncation: Option<i64>) -> bool {
+        self.unfinished_refill().is_some_and(|begin| last_truncation >= Some(begin))
+    }
+
+    /// The position at which a view stops, because a refill has not ended.
+    fn unfinished_refill(&self) -> Option<i64> {
+        let newest = self.linked.iter().max_by_key(|link| link.first)?;
+        newest.refill.filter(|_| self.unlinked.iter().all(|rows| *rows.end() < newest.first))
     }
 
     fn has(&self, file: &Range<i64>) -> bool {
@@ -97,11 +103,20 @@ mod tests {
         for (link, rows) in [(Link::decode("62 61 60 62 -"), None), (None, Some(2..=61))] {
             let mut links = links(&[0, 1, 2]);
             links.add(None, Link::decode("60 61 53 54 54 0 60"), Some(60..=61));
-            assert!(links.has_unfinished_refill());
+            assert_eq!(links.unfinished_refill(), Some(60));
 
             links.add(None, link, rows);
-            assert!(!links.has_unfinished_refill());
+            assert_eq!(links.unfinished_refill(), None);
         }
+    }
+
+    #[test]
+    fn withheld_rows_can_be_verified_until_a_truncation_follows() {
+        let mut links = links(&[0, 1, 2]);
+        links.add(None, Link::decode("61 64 53 54 54 0 60"), Some(61..=64));
+
+        let truncations = [None, Some(50), Some(60), Some(63)];
+        assert_eq!(truncations.map(|last| links.ends_within_read(last)), [false, false, true, true]);
     }
 
     #[test]

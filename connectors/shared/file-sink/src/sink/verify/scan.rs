@@ -72,7 +72,7 @@ impl Scan<'_> {
 
     /// Fails if the changes do not show which rows are current. Otherwise returns what the files prove.
     pub(super) fn finish(mut self) -> Result<FileCoverage> {
-        if self.links.has_unfinished_refill() {
+        if self.links.ends_within_read(self.changes.last_truncation()) {
             return Err(ConnectorError::config(
                 "its files end within a resynchronization, so its view has the previous rows; if none is running, run \
                  `levada resync`",
