@@ -1,7 +1,10 @@
 //! The part of a query that returns a table's previous rows while a refill is being written (invariant 23).
 //!
-//! Until a refill ends, each file's link has the position of its truncation as a seventh number. If the newest file has
+//! Until a refill ends, each file's link has the position at which it began as a seventh number. If the newest file has
 //! one, the query stops there. The refill's last file has none, or is followed by a file without rows.
+//!
+//! That position is a truncation's, or that of an announcement which no file has. The query needs no row at it, and
+//! ignores the truncations after it, so it treats both alike.
 //!
 //! Each part of a query lists the folder by itself, so the parts can see different files. The listing that decides is
 //! taken first. Files appear in order, so all later listings have its newest file and every file before that one.

@@ -55,7 +55,7 @@ pub(crate) fn put(run: &mut SinkRun, records: &[SinkRecord]) {
 pub(crate) struct Lake {
     pub world: World,
     config: Config,
-    cluster: Cluster,
+    pub cluster: Cluster,
     pub topic_id: &'static str,
     pub group: GroupOffsets,
 }

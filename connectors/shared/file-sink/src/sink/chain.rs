@@ -1,7 +1,7 @@
 //! Links each file of the presets `changes` and `table` to the one before it, so that a reader can prove that none is missing.
 //!
-//! The positions alone cannot show that, because markers and aborted transactions leave holes too. A position is a value
-//! of `__offset`: the record's offset plus its folder's base.
+//! The positions alone cannot show that, because announcements, markers and aborted transactions leave holes too. A position
+//! is a value of `__offset`: the record's offset plus its folder's base.
 
 use super::{Layout, WrittenFiles, stamp::Stamp};
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub struct Link {
     pub(super) complete_from: Option<i64>,
     /// Each partition of a topic has a chain of its own in the folder.
     partition: i32,
-    /// The position of the first truncation whose [refill](super::refill) has not ended with this file.
+    /// The position at which a [refill](super::refill) began that has not ended with this file.
     pub(super) refill: Option<i64>,
 }
 
@@ -65,7 +65,12 @@ impl Link {
 
     /// The positions in which no later file has a record.
     pub(super) fn complete_range(self) -> Option<Range<i64>> {
-        Some(self.complete_from?..self.previous_end.max(self.last.saturating_add(1)))
+        Some(self.complete_from?..self.end())
+    }
+
+    /// This file and all earlier ones end before this position.
+    pub(super) fn end(self) -> i64 {
+        self.previous_end.max(self.last.saturating_add(1))
     }
 }
 
@@ -80,7 +85,7 @@ pub(super) struct Tail {
     /// The first position of the last file.
     pub file: Option<i64>,
     /// All files end before this position.
-    end: i64,
+    pub end: i64,
     /// Where the next complete range begins. A file that begins earlier gets no link.
     linked_from: i64,
 }
@@ -95,13 +100,14 @@ impl Tail {
     pub(super) fn adopted(stamp: &Stamp, layout: &Layout, offset: i64, planned_end: Option<i64>) -> Self {
         let file = stamp.last_file.as_ref().and_then(|file| Some(WrittenFiles::new(layout)?.parse(&file.name)?.1));
 
-        // The first record of a topic may follow an aborted transaction.
+        // The first row of a topic follows an announcement, or an aborted transaction. A reset writes that row again.
         let has_files = stamp.record.as_ref().map_or(stamp.last_file.is_some(), |record| record.has_files);
-        let has_read_all = !stamp.is_inherited && !stamp.is_trimmed;
+        let is_reset = stamp.record.as_ref().is_some_and(|record| record.is_reset);
+        let is_first_file = (!has_files || is_reset) && stamp.has_read_all();
 
         // No truncation follows a late start in an empty folder, and the earlier offsets must not look like moved files.
         let was_empty = stamp.record.as_ref().is_some_and(|record| record.empty_start.is_some());
-        let end = if !has_files && (has_read_all || was_empty) { 0 } else { offset };
+        let end = if is_first_file || (!has_files && was_empty) { 0 } else { offset };
 
         let base = stamp.base();
         Self { file, end: base.saturating_add(end), linked_from: base.saturating_add(planned_end.unwrap_or(end)) }

@@ -44,7 +44,7 @@ pub fn pins(request: &PinRequest) -> Vec<Pin> {
 }
 
 fn pin(end: &TopicEnd, stamp: Option<Stamp>) -> Pin {
-    if end.end_offset == 0 {
+    if end.end_offset == 0 || stamp.as_ref().is_some_and(Stamp::precedes_first_row) {
         return Pin::Empty;
     }
 
@@ -135,6 +135,16 @@ mod tests {
         assert_eq!(pin(&end("new"), Some(stamp.clone())), Pin::Files { end_position: 1007, last_file: None });
         assert!(matches!(pin(&end("old"), Some(stamp)), Pin::Unavailable(_)));
         assert!(matches!(pin(&end("new"), None), Pin::Unavailable(_)));
+    }
+
+    #[test]
+    fn a_topic_with_only_announcements_is_empty_unless_the_sink_began_late() {
+        let end = TopicEnd { end_offset: 1, ..TopicEnd::default() };
+        assert_eq!(pin(&end, Some(Stamp::default())), Pin::Empty);
+
+        for late in [Stamp { is_trimmed: true, ..Stamp::default() }, Stamp { is_inherited: true, ..Stamp::default() }] {
+            assert!(matches!(pin(&end, Some(late)), Pin::Unavailable(_)));
+        }
     }
 
     #[test]

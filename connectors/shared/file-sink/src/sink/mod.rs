@@ -15,7 +15,8 @@
 //! not know about.
 //!
 //! With `preset=changes`, a partition's files appear in the order of their first records ([`sequence`]). Each names
-//! the one before it ([`chain`]), and says whether it belongs to an unfinished [`refill`].
+//! the one before it ([`chain`]), and says whether it belongs to an unfinished [`refill`]. The table's
+//! [`announcements`] are in no file.
 //!
 //! The offsets alone cannot show that the target is ahead after a restore, or is another one. The [`ledger`] finds that
 //! out before a partition is written, and [`existing`] decides about a name that is taken all the same.
@@ -28,6 +29,7 @@
 //! Invariants: an offset is committed only after all files before it are complete (invariant 7); memory and disk are bounded
 //! whatever the number of open files (invariant 9).
 
+mod announcements;
 mod batch;
 mod boundary;
 mod chain;

@@ -1,5 +1,7 @@
 //! Tracks the open and closed files and the committed offset of one topic partition, without any I/O.
 
+mod marks;
+
 use super::{
     Author, Layout, Origin, Rotation, Settings,
     batch::Batch,
@@ -292,42 +294,6 @@ impl Partition {
         Ok(Taken { bytes, followers })
     }
 
-    /// Takes a refill's end marker, and closes the files, so that views need not wait for a rotation.
-    pub(super) fn end_refill(&mut self, settings: &Settings, marker: RecordRef<'_>, now: i64, id: &mut u64) {
-        let offset = marker.offset();
-        self.arrive_at(settings, offset);
-
-        let is_published = self.published.as_ref().is_some_and(|published| offset < published.end_offset());
-        if is_published || self.unfinished_refill().is_none() {
-            return self.skip(offset, Some(Step::End));
-        }
-
-        if self.plan.is_empty() && self.follows_restore(offset) {
-            self.close_open(offset);
-        }
-        if self.open.records == 0 {
-            let name = self.end_file_name(marker);
-            let file = self.new_file(settings, marker, name, false, id);
-            self.open = Open { files: vec![file], records: 1, start: offset, began: now, ..Open::default() };
-        }
-
-        self.open.end = offset + 1;
-        self.apply(Step::End, offset);
-        self.close_early();
-    }
-
-    /// The marker has no values by which to partition it, so its file goes into the directory of the previous one.
-    fn end_file_name(&self, marker: RecordRef<'_>) -> Arc<str> {
-        let start = marker.offset().saturating_add(self.name_base());
-        let name = self.layout.name(marker, "", start, marker.timestamp());
-
-        let previous = self.previous_file().unwrap_or_default();
-        match previous.rsplit_once('/').zip(name.rsplit_once('/')) {
-            Some(((directory, _), (_, file))) => format!("{directory}/{file}").into(),
-            None => name,
-        }
-    }
-
     /// The name of the last file before the open ones.
     fn previous_file(&self) -> Option<String> {
         if let Some((name, _)) = self.closed.iter().rev().find_map(|closed| closed.last_name.as_ref()) {
@@ -355,10 +321,7 @@ impl Partition {
         }
 
         if self.is_empty() {
-            self.base = Some(offset + 1);
-            if let Some((stamp, refills)) = self.stamp.as_mut().zip(self.refills.as_ref()) {
-                stamp.refill = refills.unfinished;
-            }
+            self.pass_to(offset + 1);
         }
     }
 
@@ -705,7 +668,7 @@ impl Partition {
             self.closed.pop_front();
         }
         if self.is_empty() {
-            self.base = Some(consumed);
+            self.pass_to(consumed);
         }
         self.base.unwrap_or(consumed).min(consumed)
     }
@@ -743,7 +706,10 @@ impl Partition {
         let complete_below = self.base.unwrap_or(0);
         let repeatable_from = self.stamp.as_ref().and_then(|stamp| stamp.repeatable_from);
         let last_end = self.closed.back().map(|closed| closed.boundary.end);
+
+        // A new sink may begin at that offset, and must not miss a mark that no file has.
         let unwritten = if self.open.records > 0 { self.open.start } else { self.consumed };
+        let unwritten = self.unwritten_refill_offset().map_or(unwritten, |offset| offset.min(unwritten));
         let read_end_offset = |end: i64| if Some(end) == last_end { end.max(unwritten) } else { end };
 
         let released = self.closed.iter_mut().filter_map(|closed| match &closed.stage {

@@ -1,8 +1,12 @@
 //! Follows the refills of a change log, so that its Parquet files tell a view where the last whole table ends
 //! (invariant 23). Pure.
 //!
-//! From a refill's truncation on, each file's [link](super::chain::Link) has that position. The end marker closes the open
-//! files, and the last of them lacks the position. If none is open, an [end file](super::end_file) takes that part.
+//! A refill begins at the first record with the mark `Begin`. If that is a truncation, the following rows replace the
+//! table. If it is an announcement, they repair the old rows, unless a marked truncation follows.
+//!
+//! From that record on, each file's [link](super::chain::Link) has its position. The end marker closes the open files, and
+//! the last of them lacks the position. If none is open, an [end file](super::end_file) takes that part. An announcement is
+//! in no file, so until the next row only the [stamp](super::stamp::Stamp) has its position.
 
 use super::{Settings, change_columns::ChangeColumns};
 use levada_connector_api::{Config, Preset, Schema, block::RecordRef};
@@ -12,6 +16,7 @@ use levada_table_format::records::RefillMark;
 /// What a record does to its table's refill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
+    /// A truncation or an announcement, after which readers keep the previous table.
     Begin,
     /// A truncation that takes effect at once, and so ends an unfinished refill.
     Truncate,
@@ -49,7 +54,7 @@ impl Role {
 #[derive(Clone, Debug)]
 pub(super) struct Refills {
     columns: ChangeColumns,
-    /// The position of the first truncation whose refill has not ended.
+    /// The position of the first `Begin` whose refill has not ended.
     pub unfinished: Option<i64>,
     /// That of a refill which has ended in the open files.
     ended: Option<i64>,
@@ -77,7 +82,7 @@ impl Refills {
         }
     }
 
-    /// Takes the step of a record at `position` that the files already have.
+    /// Takes the step of a record at `position` that the files already have, or that needs no file.
     pub(super) fn skip(&mut self, step: Step, position: i64) {
         // After a rewind, the newest file may know of a later refill than this one.
         let first = self.unfinished.map_or(position, |known| known.min(position));

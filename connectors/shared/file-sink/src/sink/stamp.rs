@@ -115,6 +115,29 @@ impl Stamp {
     pub(super) fn base(&self) -> i64 {
         self.record.as_ref().map_or(0, |record| record.base)
     }
+
+    /// Whether a complete file has a record at or after this position.
+    pub(super) fn has_file_from(&self, position: i64) -> bool {
+        self.tail.is_some_and(|tail| tail.end > position)
+    }
+
+    /// The offset of the announcement that began the unfinished refill, while no file has its mark.
+    pub(super) fn unwritten_refill_offset(&self) -> Option<i64> {
+        let position = self.refill.filter(|position| !self.has_file_from(*position))?;
+        Some(position.saturating_sub(self.base()))
+    }
+
+    /// Whether the sink has read its topic from the start, and has not needed its folder yet. The topic of an empty table
+    /// has only announcements.
+    pub(super) fn precedes_first_row(&self) -> bool {
+        let has_used_target = self.record.is_some() || self.root.is_some() || self.tail.is_some();
+        !has_used_target && self.last_file.is_none() && self.has_read_all()
+    }
+
+    /// Whether the sink began at the first record that its topic has ever had.
+    pub(super) fn has_read_all(&self) -> bool {
+        !self.is_inherited && !self.is_trimmed
+    }
 }
 
 #[cfg(test)]

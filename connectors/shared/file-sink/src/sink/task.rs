@@ -4,6 +4,7 @@ pub(super) mod preview;
 
 use super::{
     Nulls, Settings, Target,
+    announcements::{is_announcement, is_unmarked_announcement},
     consumed::Consumed,
     early_groups::FooterBudget,
     ledger::{Folders, Ledger},
@@ -11,19 +12,19 @@ use super::{
     partition::{Arrival, Partition},
     partitions::Partitions,
     probe::Probe,
-    refill::{Refills, Step},
+    refill::Refills,
     spill::Spill,
     typing::Typing,
     writers::{Failure, WriterContext, Writers},
 };
 use levada_connector_api::{
-    Committed, Config, ConnectorError, ErrorKind, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
+    Committed, Config, ConnectorError, ErrorKind, Preset, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
     TopicPartition,
     block::{RecordRef, SinkBlock},
     extension::{Extension, Response, respond},
 };
 use levada_connector_support::{CheckTable, serve_target_check};
-use levada_table_format::records::TakesRefillEnds;
+use levada_table_format::records::{TakesAnnouncements, TakesRefillEnds};
 use std::{
     cell::RefCell,
     cmp::Reverse,
@@ -70,6 +71,8 @@ struct Running {
     writers: Writers,
     ledger: Option<Ledger>,
     probe: RefCell<Probe>,
+    /// Whether the sink has `preset=changes`. Any other treats an announcement as a null value.
+    is_change_log: bool,
     /// What each partition begins with, if the files mark refills.
     refills: Option<Refills>,
     partitions: Partitions,
@@ -114,6 +117,7 @@ impl SinkTask for FilesTask {
 
         self.running = Some(Running {
             ledger: Ledger::new(context.connector(), &settings, &config),
+            is_change_log: Preset::Changes.is_selected(&config),
             refills: Refills::new(&settings, &config),
             writers: Writers::start(Arc::clone(&shared))?,
             spill: Spill::new(settings.spill_directory.clone(), settings.spill),
@@ -238,6 +242,9 @@ impl SinkTask for FilesTask {
         if name == TakesRefillEnds::NAME {
             return respond(request, |TakesRefillEnds {}| Ok(running.refills.is_some()));
         }
+        if name == TakesAnnouncements::NAME {
+            return respond(request, |TakesAnnouncements {}| Ok(running.is_change_log));
+        }
         serve_target_check(name, request, || running.has_checked_target())
     }
 
@@ -319,21 +326,28 @@ impl Running {
     /// Waits until the target has been checked for the partition of each run of records (invariant 20).
     fn wait_for_admission(&mut self, runs: &[&[RecordRef<'_>]]) -> Result<()> {
         let Some(ledger) = &mut self.ledger else { return Ok(()) };
-        let mut firsts: Vec<_> = runs.iter().filter_map(|records| records.first().copied()).collect();
-        firsts.retain(|first| !self.stopped.contains_key(&partition_of(*first)));
-        for first in &firsts {
-            let place = partition_of(*first);
+
+        let mut requested = Vec::new();
+        for &records in runs {
+            let Some(&first) = records.first() else { continue };
+            let place = partition_of(first);
+
+            let has_no_effect = self.is_change_log && records.iter().copied().all(is_unmarked_announcement);
+            if self.stopped.contains_key(&place) || (has_no_effect && ledger.can_await_row(&place)) {
+                continue;
+            }
+
             self.partitions.touch(&place);
-            ledger.request(&place, *first, &self.writers);
+            ledger.request(&place, records, &self.writers);
+            requested.push((place, first, records));
         }
 
         let deadline = Instant::now() + ADMISSION_TIMEOUT;
-        for first in firsts {
-            let place = partition_of(first);
+        for (place, first, records) in requested {
             let Some(partition) = self.partitions.get_mut(&place).filter(|_| !self.stopped.contains_key(&place)) else {
                 continue;
             };
-            let Err(error) = ledger.wait(partition, first, &self.writers, deadline) else { continue };
+            let Err(error) = ledger.wait(partition, records, &self.writers, deadline) else { continue };
 
             if ledger.is_blocked_alone(&place) && error.kind == ErrorKind::Retriable {
                 self.context.stop_table(&place, first.offset(), unfit_folder()).or(Err(error))?;
@@ -380,8 +394,8 @@ impl Running {
 
             let mut tombstone = None;
             if record.value().is_null() {
-                if self.refills.as_ref().is_some_and(|refills| refills.step(record) == Some(Step::End)) {
-                    partition.end_refill(&self.settings, record, now, &mut self.last_file);
+                if self.is_change_log && is_announcement(record) {
+                    partition.follow_mark(&self.settings, record, now, &mut self.last_file);
                     return Ok(0);
                 }
 

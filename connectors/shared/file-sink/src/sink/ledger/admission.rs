@@ -26,6 +26,7 @@ pub(super) struct First {
     /// The topic after the transforms, which names the folder.
     pub topic: Arc<str>,
     pub offset: i64,
+    /// Whether it is a truncation, or an announcement that directly precedes one.
     pub is_truncation: bool,
     /// Whether a source with `preset=table` keeps its row current.
     pub is_owned: bool,
@@ -147,7 +148,8 @@ impl Admission {
             stamp.tail = Some(Tail::new(last_file, end.last.base.saturating_add(end.published.end_offset())));
         }
         if let Some(link) = end.link {
-            stamp.refill = link.refill;
+            // No file knows of an announcement that follows the last one.
+            stamp.refill = link.refill.or(stamp.refill.filter(|position| *position >= link.end()));
         }
 
         // The table is read again, which also repairs a file that may be missing before the last one.

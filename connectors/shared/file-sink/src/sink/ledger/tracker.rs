@@ -11,6 +11,7 @@ use super::{
 };
 use crate::sink::{
     Author, Settings,
+    announcements::{is_announcement, is_unmarked_announcement},
     change_columns::ChangeColumns,
     partition::Partition,
     published::Published,
@@ -202,12 +203,22 @@ impl Ledger {
         running.any(|(place, entry)| entry.admission.committed.is_some() || has_consumed(place))
     }
 
-    /// Begins the admission that `record` needs, unless one is running.
-    pub(in crate::sink) fn request(&mut self, place: &TopicPartition, record: RecordRef<'_>, writers: &Writers) {
-        let Some(entry) = self.entries.get_mut(place) else { return };
+    /// Whether a partition's admission can wait for its first row. An empty table then costs no request, and a truncation
+    /// after its announcement still counts as the first record. A late start has to be reported even without a row.
+    pub(in crate::sink) fn can_await_row(&self, place: &TopicPartition) -> bool {
+        self.entries.get(place).is_some_and(|entry| {
+            let is_trimmed = entry.admission.stamp.as_ref().is_some_and(|stamp| stamp.is_trimmed);
+            matches!(entry.stage, Stage::NeedsRecord) && !is_trimmed
+        })
+    }
+
+    /// Begins the admission that a partition's next `records` need, unless one is running.
+    pub(in crate::sink) fn request(&mut self, place: &TopicPartition, records: &[RecordRef<'_>], writers: &Writers) {
+        let Some((entry, &record)) = self.entries.get_mut(place).zip(records.first()) else { return };
         match entry.stage {
             Stage::NeedsRecord => {
-                let is_truncation = self.columns.is_truncation(record);
+                let first_row = records.iter().find(|record| !is_announcement(**record));
+                let is_truncation = first_row.is_some_and(|row| self.columns.is_truncation(*row));
                 let is_owned = self.sink.keeps_table
                     && record.unpack().headers.iter().any(|header| header.key.as_str() == OWNER_HEADER);
 
@@ -224,7 +235,7 @@ impl Ledger {
     pub(in crate::sink) fn wait(
         &mut self,
         partition: &mut Partition,
-        record: RecordRef<'_>,
+        records: &[RecordRef<'_>],
         writers: &Writers,
         deadline: Instant,
     ) -> Result<()> {
@@ -237,7 +248,7 @@ impl Ledger {
                 let topic = &partition.place().topic;
                 return Err(ConnectorError::retriable(format!("topic {topic} waits for the check of its files")));
             }
-            self.request(partition.place(), record, writers);
+            self.request(partition.place(), records, writers);
         }
         Ok(())
     }
@@ -287,8 +298,8 @@ impl Ledger {
         let Some((folder, first)) = stamp.record.as_ref().zip(records.first()) else { return };
 
         // A restore may forget that the folder waits for a repair.
-        let last_other =
-            records.iter().rfind(|record| folder.incomplete.is_some() || !self.columns.is_repeatable(**record));
+        let is_repeatable = |record| self.columns.is_repeatable(record) || is_unmarked_announcement(record);
+        let last_other = records.iter().rfind(|record| folder.incomplete.is_some() || !is_repeatable(**record));
 
         let from = stamp.repeatable_from.get_or_insert(first.offset());
         if let Some(record) = last_other {
@@ -350,6 +361,9 @@ impl Entry {
     fn note_end(&mut self, stamp: &Stamp, offset: i64, writers: &Writers) {
         let Admission { sink, place, author, .. } = &self.admission;
         let Some((folders, file)) = sink.folders.as_ref().zip(stamp.last_file.as_ref()) else { return };
+
+        // A new sink may begin at that offset, and must not miss a mark that no file has.
+        let offset = stamp.unwritten_refill_offset().map_or(offset, |begin| begin.min(offset));
         if stamp.is_behind || self.noted_end.replace(offset) == Some(offset) {
             return;
         }
