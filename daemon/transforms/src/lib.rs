@@ -19,6 +19,7 @@ mod debezium;
 mod effects;
 mod field_path;
 mod iceberg;
+mod marks;
 pub mod predicate;
 mod schemas;
 mod table_rows;
@@ -35,7 +36,8 @@ pub use build::{FindPlugin, aliases, chain, chain_with_plugins, own_keys};
 pub use catalog::{classes, find};
 pub use chained::Chained;
 pub use class::{Class, below};
-pub use effects::{Effects, effects, hiding_keys};
+pub use effects::{Effects, FieldChange, Passage, effects, hiding_keys, is_truncation, passes_marks};
+pub use marks::{Destination, MarkerPath, is_marker};
 
 use levada_connector_api::{
     ConnectorConfig, Projection, Result, TopicPartition,

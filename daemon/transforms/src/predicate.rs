@@ -131,6 +131,11 @@ impl Predicate {
         Ok(!self.exempts(record) && self.test(record)? != negate)
     }
 
+    /// Whether it treats all records of a topic alike.
+    pub(crate) fn reads_only_topic(&self) -> bool {
+        matches!(self, Self::TopicNameMatches(_))
+    }
+
     /// Whether a record bypasses the transform untested.
     fn exempts<R: ConnectRecord>(&self, record: &R) -> bool {
         matches!(self, Self::Cel(_, Tombstones::Keep)) && record.is_tombstone()

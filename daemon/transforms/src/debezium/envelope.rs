@@ -5,7 +5,7 @@ use levada_connector_api::{Struct, Value};
 use std::sync::Arc;
 
 /// The suffix of an envelope's schema name.
-pub(super) const ENVELOPE: &str = ".Envelope";
+pub(crate) const ENVELOPE: &str = ".Envelope";
 
 /// The value of a record, if it is a change event.
 pub(super) fn envelope<R: ConnectRecord>(record: &R) -> Option<&Struct> {
@@ -13,6 +13,11 @@ pub(super) fn envelope<R: ConnectRecord>(record: &R) -> Option<&Struct> {
         (Some(schema), Value::Struct(value)) if schema.name.as_deref()?.ends_with(ENVELOPE) => Some(value),
         _ => None,
     }
+}
+
+/// The `op` of a record, if it is a change event.
+pub(crate) fn operation<R: ConnectRecord>(record: &R) -> Option<&str> {
+    string(envelope(record)?, "op")
 }
 
 /// As [`envelope`], for a change.

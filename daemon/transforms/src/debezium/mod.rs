@@ -14,6 +14,7 @@ mod plain_events;
 mod scripting;
 mod timezone_converter;
 
+pub(super) use envelope::{ENVELOPE, operation};
 pub(super) use extract_new_record_state::deletes_become_tombstones;
 
 use super::Class;
