@@ -12,7 +12,10 @@ use levada_connector_api::{
     SignalTopic, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TaskState,
     extension::{Extension, Response, respond},
 };
-use levada_table_format::records::keyed_rows::ReadResendNumber;
+use levada_table_format::{
+    calls::{Marking, ReadMarking},
+    records::keyed_rows::ReadResendNumber,
+};
 use parking_lot::Mutex;
 use std::{
     sync::{
@@ -39,6 +42,8 @@ pub(super) struct Context {
     /// Whether the task defines its transaction boundaries. `None` unless `transaction.boundary=connector`.
     pub(super) defines_transactions: Option<AtomicBool>,
     pub(super) record_limit: Option<RecordLimit>,
+    /// Whether the task is a change log's, and its marks pass its transforms.
+    pub(super) passes_marks: bool,
     pub(super) unresolved: Config,
     pub(super) diagnostics: Mutex<Diagnostics>,
 }
@@ -59,6 +64,16 @@ impl Context {
         change(&mut all);
         self.shared
             .set_problems(all.of_task.iter().chain(&all.of_worker).chain(&all.waiting_tables).cloned().collect());
+    }
+
+    fn marking(&self) -> Marking {
+        if !self.passes_marks {
+            Marking::Nothing
+        } else if self.shared.runtime.knowledge.has_older_workers() {
+            Marking::Refills
+        } else {
+            Marking::Announcements
+        }
     }
 
     /// Waits for a call to the offset store.
@@ -158,12 +173,14 @@ impl SourceTaskContext for Context {
     }
 
     fn extension(&self, name: &str, request: &[u8]) -> Response {
-        if name != ReadResendNumber::NAME {
-            return Ok(None);
+        match name {
+            ReadMarking::NAME => respond(request, |ReadMarking {}| Ok(self.marking())),
+            ReadResendNumber::NAME => respond(request, |ReadResendNumber {}| {
+                let claims = self.shared.runtime.knowledge.row_claims();
+                Ok(claims.map_or(0, |claims| claims.resend_number(self.connector())))
+            }),
+            _ => Ok(None),
         }
-
-        let claims = self.shared.runtime.knowledge.row_claims();
-        respond(request, |ReadResendNumber {}| Ok(claims.map_or(0, |claims| claims.resend_number(self.connector()))))
     }
 
     fn accept_signals(&self, topic: Option<&SignalTopic>) -> Result<()> {

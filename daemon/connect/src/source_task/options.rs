@@ -13,6 +13,7 @@ use levada_connector_api::{Config, ConnectorKind, Preset};
 use levada_java_compat::regex::JavaRegex;
 use levada_table_format::records::keyed_rows;
 use levada_table_sync::consistency::config as consistency;
+use levada_transforms::MarkerPath;
 use std::time::Duration;
 
 /// Options of one source task.
@@ -44,6 +45,8 @@ pub struct SourceTaskOptions {
     pub writer: Option<Writer>,
     /// Whether a transform may change a record's topic.
     pub may_route: bool,
+    /// How announcements and end markers pass the transforms. `None` without `preset=changes`, or if they cannot.
+    pub marker_path: Option<MarkerPath>,
     /// The worker's internal topics, which no source may write to.
     pub reserved_topics: Vec<String>,
     /// Keys that are accepted and have no effect, for the herder to warn about.
@@ -81,6 +84,7 @@ impl SourceTaskOptions {
         if preset == Some(Preset::Changes) {
             // The codec applies only where transparent compression does not, as on a worker without a broker.
             "zstd".clone_into(&mut options.producer.compression);
+            options.marker_path = MarkerPath::of(config);
         }
         options.cut_prefix = config
             .get(preset::spellings::TOPIC_PREFIX)

@@ -1,5 +1,6 @@
 //! Transforms, converts and appends one source record, and applies `errors.*` to failures.
 
+mod frames;
 mod headers;
 mod origin;
 mod packed;
@@ -14,11 +15,12 @@ use super::{
 };
 use crate::{
     task::{
-        ErrorPolicy, EventSource, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries,
-        with_table,
+        ErrorPolicy, EventSource, FailedRecord, SharedTaskState, Stage, TaskFailure, Tolerance, Tried, converted,
+        with_retries, with_table,
     },
     validate::reserved_topic_text,
 };
+use frames::Frame;
 use headers::Converted;
 use levada_bus::{BusError, BusProducer, ProducerRecord};
 use levada_connector_api::{Checkpoint, ConnectorError, RawHeader, Schema, SourceRecord, Value, packed::PolledRecord};
@@ -61,6 +63,8 @@ pub(super) struct RecordSender {
     gate: Option<TopicGate>,
     /// For a task with a gate and stages before it, the original topic of each unsent record, and whether it is a change.
     origins: VecDeque<(Arc<str>, bool)>,
+    /// Which of the unsent records frame a change log's rows. It ends with the last one that does.
+    frames: VecDeque<Option<Frame>>,
 }
 
 impl RecordSender {
@@ -88,6 +92,7 @@ impl RecordSender {
             self.origins =
                 records.iter().map(|record| (Arc::clone(topic_of(record)), origin::is_change(record))).collect();
         }
+        self.frames = frames::prepare(spec, self.gate.as_ref(), records);
         self.prepared = staged::prepare(shared, spec, records, may_reject)?;
         Ok(())
     }
@@ -105,6 +110,13 @@ impl RecordSender {
         if !spec.transforms.is_empty() || !self.prepared.is_empty() {
             upcoming.records = &[];
         }
+
+        let frame = self.frames.pop_front().flatten();
+        let mut errors = spec.options.errors;
+        if frame.is_some() {
+            errors.tolerance = Tolerance::None;
+        }
+        let errors = &errors;
 
         // The gate precedes the converters, which would register a schema for the other source's topic.
         let (addressed, was_change) = self.origins.pop_front().unzip();
@@ -128,14 +140,14 @@ impl RecordSender {
             let topic = &template.topic;
             let outgoing = ProducerRecord { topic, partition: None, key, value, timestamp: Some(now), headers };
             let origin = || origin::describe(topic, &template.value.value(row), later);
-            let sent = append(shared, spec, producer, outgoing, upcoming, origin)?;
+            let sent = append(shared, spec, errors, producer, outgoing, upcoming, origin)?;
             self.topics.count(shared, topic, &sent);
             return Ok(sent);
         }
         let record = record.unpack();
         let (record, is_serialized) = match self.prepared.pop_front() {
             None if spec.transforms.is_empty() => (record, false),
-            None => match transform(shared, spec, record) {
+            None => match transform(shared, spec, errors, record) {
                 Ok(record) => (record, false),
                 Err(unsent) => return Ok(unsent),
             },
@@ -145,21 +157,26 @@ impl RecordSender {
             Some(Prepared::Stopping) => return Ok(Sent::Stopping),
             Some(Prepared::Failed(failure)) => {
                 let (topic, partition) = &failure.position;
-                return Ok(give_up(shared, spec, failure.stage, &failure.class, (topic, *partition), &failure.error));
+                return Ok(give_up(shared, errors, failure.stage, &failure.class, (topic, *partition), &failure.error));
             }
         };
         let (topic, key_schema, value_schema) =
             (&record.topic, record.key_schema.as_ref(), record.value_schema.as_ref());
         if self.is_reserved(spec, topic) {
             let error = ConnectorError::data(reserved_topic_text(topic));
-            return Ok(give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, record.partition), &error));
+            return Ok(give_up(shared, errors, Stage::KafkaProduce, "producer", (topic, record.partition), &error));
+        }
+
+        let addressed = addressed.as_ref().unwrap_or(topic);
+        if frame.as_ref().is_some_and(|frame| self.is_obsolete(frame, addressed, topic)) {
+            return Ok(Sent::Skipped);
         }
         let is_change = || was_change.unwrap_or_else(|| origin::is_change_event(&record.value));
-        if let Some(unsent) = self.check_gate(addressed.as_ref().unwrap_or(topic), topic, upcoming, is_change)? {
+        if let Some(unsent) = self.check_gate(addressed, topic, upcoming, is_change)? {
             return Ok(unsent);
         }
         let failed = |stage, class: &str, error: ConvertError| {
-            give_up(shared, spec, stage, class, (&record.topic, record.partition), &ConnectorError::from(error))
+            give_up(shared, errors, stage, class, (&record.topic, record.partition), &ConnectorError::from(error))
         };
         let (added, raw);
         let (key, value, headers) = if is_serialized {
@@ -167,7 +184,6 @@ impl RecordSender {
             let bytes = |value| serialized_bytes(value).map(|bytes| &bytes[..]);
             (bytes(&record.key), bytes(&record.value), &raw[..])
         } else {
-            let errors = &spec.options.errors;
             let (converter, scratch) = (&*spec.key_converter, &mut self.key);
             let key = match bytes_of(shared, errors, converter, (topic, key_schema, &record.key), scratch) {
                 None => return Ok(Sent::Stopping),
@@ -190,21 +206,44 @@ impl RecordSender {
             };
             (key.0, value.0, added.as_deref().unwrap_or(headers))
         };
+        let of_marker = match &frame {
+            Some(Frame::Marker { plain_headers, .. }) => Some([&plain_headers[..], headers].concat()),
+            _ => None,
+        };
+
         let outgoing = ProducerRecord {
             topic,
             partition: record.partition,
             key,
             value,
             timestamp: Some(record.timestamp.unwrap_or(now)),
-            headers,
+            headers: of_marker.as_deref().unwrap_or(headers),
         };
-        let sent =
-            append(shared, spec, producer, outgoing, upcoming, || origin::describe(topic, &record.value, later))?;
+        let sent = append(shared, spec, errors, producer, outgoing, upcoming, || {
+            origin::describe(topic, &record.value, later)
+        })?;
         if let (Sent::Appended(_), Some(timestamp)) = (&sent, record.timestamp) {
             self.retention.check(shared, topic, timestamp, now);
         }
-        self.topics.count(shared, topic, &sent);
+
+        // A marker makes its topic active, but is not counted among the records of its table.
+        if of_marker.is_none() {
+            self.topics.count(shared, topic, &sent);
+        } else if matches!(sent, Sent::Appended(_)) {
+            count_topic(shared, topic, 0);
+        }
         Ok(sent)
+    }
+
+    /// A table that is gone must neither take a topic from another one, nor tell that one's sinks that it is gone.
+    fn is_obsolete(&self, frame: &Frame, origin: &str, topic: &str) -> bool {
+        match frame {
+            Frame::Obsolete => true,
+            Frame::Marker { is_gone: true, .. } => {
+                self.gate.as_ref().is_some_and(|gate| !gate.is_sole_origin(origin, topic))
+            }
+            Frame::Marker { .. } | Frame::Truncation => false,
+        }
     }
 
     /// The outcome of a record that may not enter its topic (invariant 15).
@@ -238,6 +277,7 @@ impl RecordSender {
         self.templates = Templates::default();
         self.prepared = VecDeque::new();
         self.origins = VecDeque::new();
+        self.frames = VecDeque::new();
     }
 
     /// Brings the counters per topic up to date; called after each batch.
@@ -272,9 +312,13 @@ impl TopicCount {
 
     fn report(&mut self, shared: &SharedTaskState) {
         let Some(topic) = self.topic.as_ref().filter(|_| self.count > 0) else { return };
-        if shared.metrics.count_topic(topic, std::mem::take(&mut self.count)) {
-            shared.topic_active(topic);
-        }
+        count_topic(shared, topic, std::mem::take(&mut self.count));
+    }
+}
+
+fn count_topic(shared: &SharedTaskState, topic: &Arc<str>, records: u64) {
+    if shared.metrics.count_topic(topic, records) {
+        shared.topic_active(topic);
     }
 }
 
@@ -283,6 +327,7 @@ impl TopicCount {
 fn append(
     shared: &SharedTaskState,
     spec: &SourceTaskSpec,
+    errors: &ErrorPolicy,
     producer: &mut dyn BusProducer,
     record: ProducerRecord<'_>,
     upcoming: Upcoming<'_>,
@@ -308,7 +353,7 @@ fn append(
                     origin()
                 );
                 let error = ConnectorError::data(text).caused_by(error);
-                return Ok(give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, partition), &error));
+                return Ok(give_up(shared, errors, Stage::KafkaProduce, "producer", (topic, partition), &error));
             }
             Err(BusError::UnknownPartition { .. }) if !is_refreshed => {
                 is_refreshed = true;
@@ -318,7 +363,7 @@ fn append(
             }
             Err(error @ BusError::UnknownPartition { .. }) => {
                 let error = ConnectorError::data("the record can't be produced").caused_by(error);
-                return Ok(give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, partition), &error));
+                return Ok(give_up(shared, errors, Stage::KafkaProduce, "producer", (topic, partition), &error));
             }
             Err(error) => return Err(TaskFailure::bus("could not produce", &error)),
         }
@@ -354,7 +399,12 @@ fn bytes_of<'a>(
 }
 
 /// The transformed record, or the outcome if there is none.
-fn transform(shared: &SharedTaskState, spec: &mut SourceTaskSpec, record: SourceRecord) -> Result<SourceRecord, Sent> {
+fn transform(
+    shared: &SharedTaskState,
+    spec: &mut SourceTaskSpec,
+    errors: &ErrorPolicy,
+    record: SourceRecord,
+) -> Result<SourceRecord, Sent> {
     let source = EventSource::of(&record.value);
     let mut current = record;
     for index in 0..spec.transforms.len() {
@@ -362,8 +412,8 @@ fn transform(shared: &SharedTaskState, spec: &mut SourceTaskSpec, record: Source
         let position = (Arc::clone(&current.topic), current.partition);
         let result = {
             let _call = shared.calling("transform");
-            if spec.options.errors.retries() {
-                with_retries(shared, &spec.options.errors, || transform.apply(current.clone()))
+            if errors.retries() {
+                with_retries(shared, errors, || transform.apply(current.clone()))
             } else {
                 Tried::Done(transform.apply(current))
             }
@@ -375,7 +425,7 @@ fn transform(shared: &SharedTaskState, spec: &mut SourceTaskSpec, record: Source
             Tried::Done(Err(error)) => {
                 let class = transform.class().to_owned();
                 let error = with_table(error, source.as_ref());
-                return Err(give_up(shared, spec, Stage::Transformation, &class, (&position.0, position.1), &error));
+                return Err(give_up(shared, errors, Stage::Transformation, &class, (&position.0, position.1), &error));
             }
         }
     }
@@ -384,7 +434,7 @@ fn transform(shared: &SharedTaskState, spec: &mut SourceTaskSpec, record: Source
 
 fn give_up(
     shared: &SharedTaskState,
-    spec: &SourceTaskSpec,
+    errors: &ErrorPolicy,
     stage: Stage,
     class: &str,
     (topic, partition): (&str, Option<i32>),
@@ -396,7 +446,7 @@ fn give_up(
     };
     let failed = FailedRecord { stage, class, position };
     let now = shared.runtime.clock.wall_ms();
-    match spec.options.errors.give_up(&shared.id, &shared.metrics, failed, error, now) {
+    match errors.give_up(&shared.id, &shared.metrics, failed, error, now) {
         Ok(()) => Sent::Skipped,
         Err(failure) => Sent::Failed(Box::new(RecordError { reason: error.to_string(), failure })),
     }

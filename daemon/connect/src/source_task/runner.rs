@@ -86,6 +86,10 @@ fn run(
         Some(None) => return Ok(Next::Ended),
         opened => opened.flatten(),
     };
+    if let Some(path) = &spec.options.marker_path {
+        spec.transforms = path.open(std::mem::take(&mut spec.transforms));
+    }
+
     let offsets = spec.offsets.clone();
     shared.writes_last_poll.store(spec.options.writes_last_poll, Ordering::Relaxed);
     let exactly_once = spec.options.producer.transactional_id.is_some();
@@ -102,6 +106,7 @@ fn run(
         defines_transactions: (exactly_once && spec.options.boundary == TransactionBoundary::Connector)
             .then(AtomicBool::default),
         record_limit: super::record_limit::RecordLimit::of(&spec),
+        passes_marks: spec.options.marker_path.is_some(),
         unresolved: std::mem::take(&mut spec.options.unresolved),
         diagnostics: parking_lot::Mutex::default(),
     });

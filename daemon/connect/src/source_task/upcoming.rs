@@ -4,6 +4,7 @@ use levada_connector_api::{
     Checkpoint, Schema, Value,
     packed::{Part, PolledRecord},
 };
+use levada_transforms::is_marker;
 use std::{collections::HashSet, sync::Arc};
 
 /// What follows a record in its poll.
@@ -42,10 +43,15 @@ impl<'a> Upcoming<'a> {
         })
     }
 
-    /// Only a topic's first record counts, so that the versions of its subject keep the order of its records.
+    /// Only a topic's first record counts, so that the versions of its subject keep the order of its records. An
+    /// announcement that lacks the schema leaves that to the first row.
     fn first_schemas(self, topics: &[String], schema_of: SchemaOf) -> Vec<(&'a str, &'a Arc<Schema>)> {
         let mut unseen: HashSet<_> = topics.iter().map(String::as_str).collect();
-        let firsts = self.records.iter().filter(|record| unseen.remove(&**topic_of(record)));
+        let counts = |record: &&PolledRecord| {
+            schema_of(record).is_some() || !matches!(record, PolledRecord::Plain(record) if is_marker(record))
+        };
+
+        let firsts = self.records.iter().filter(counts).filter(|record| unseen.remove(&**topic_of(record)));
         firsts.filter_map(|record| Some((&**topic_of(record), schema_of(record)?))).collect()
     }
 }

@@ -65,6 +65,12 @@ impl TopicGate {
         self.look_up((Arc::clone(origin), Arc::clone(topic)), upcoming)
     }
 
+    /// Whether no other table of this source has claimed `topic`, apart from the one that is addressed to `origin`.
+    pub(in crate::source_task) fn is_sole_origin(&self, origin: &str, topic: &str) -> bool {
+        let claim = self.requests.claims.get(&self.requests.context.shared.id.connector, topic);
+        claim.is_none_or(|claim| claim.origins.iter().all(|other| other == origin))
+    }
+
     /// Notes the tables that a poll lists, so that a renamed one does not wait for its former name.
     pub(in crate::source_task) fn note_checkpoints(&self, checkpoints: &[Checkpoint]) {
         let Requests { writer, recent_tables, table_topics, .. } = &*self.requests;
