@@ -24,7 +24,7 @@ use levada_java_compat::regex::JavaRegex;
 use levada_status::keys::AUTOMATIC_RESYNC_KEY;
 use levada_table_format::FileFormat;
 use levada_telemetry::secrets::{Masks, is_secret_key};
-use levada_transforms::{Effects, aliases};
+use levada_transforms::{Effects, aliases, passes_marks};
 
 const REGISTRY_URL: &str = "schema.registry.url";
 /// Stands for the topic in [`Profile::example_file`].
@@ -237,7 +237,11 @@ impl Profile {
         config: &Config,
     ) -> Self {
         let value = |key: &str| config.get(key).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
-        let declaration = guesses::complete(declaration, kind, config);
+        let mut declaration = guesses::complete(declaration, kind, config);
+
+        // A source does not know its transforms. Its task gets the same result from `ReadMarking`.
+        let transforms = levada_transforms::effects(config);
+        declaration.rows.marks_refills &= passes_marks(&transforms);
 
         Self {
             name: stored.get("name").cloned().unwrap_or_else(|| "NAME".to_owned()),
@@ -249,7 +253,7 @@ impl Profile {
             is_declared: true,
             key: Codec::of(config, stored, "key.converter", &options.key_converter),
             value: Codec::of(config, stored, "value.converter", &options.value_converter),
-            transforms: levada_transforms::effects(config),
+            transforms,
             topics: aliases(config, "topics").into_iter().map(str::to_owned).collect(),
             pattern: value("topics.regex").and_then(|pattern| JavaRegex::new(&pattern).ok()),
             cluster: value("producer.override.bootstrap.servers")

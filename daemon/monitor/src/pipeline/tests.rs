@@ -66,6 +66,20 @@ fn a_log_of_flattened_events_is_not_kept_by_key() {
     assert_eq!(sinks.map(|sink| keeps(sink, "com.example.Unknown")), [true, true, false]);
 }
 
+#[test]
+fn a_source_marks_its_refills_only_if_the_marks_pass_its_transforms() {
+    let marks = |keys: &str| {
+        let mut declared = Declaration::default();
+        declared.rows.marks_refills = true;
+        end(ConnectorKind::Source, declared, keys).profile.declaration.rows.marks_refills
+    };
+
+    assert!(marks(""));
+    assert!(marks("transforms=m transforms.m.type=MaskField$Value transforms.m.fields=ts_ms"));
+    assert!(!marks(UNWRAP));
+    assert!(!marks("transforms=j transforms.j.type=com.example.InsertHeader"));
+}
+
 fn kinds(found: &[Diagnostic]) -> Vec<&str> {
     found.iter().filter(|one| one.has_impact()).map(|one| one.kind.name()).collect()
 }
