@@ -29,7 +29,7 @@ pub use change_event::{ChangeEvent, Operation};
 pub(crate) use change_writer::{ChangeTable, ChangeWriter};
 pub(crate) use columns::{Columns, Outline};
 pub use fixed_decimal::Decimal;
-pub(crate) use refill::RefillMark;
+pub(crate) use refill::{RefillMark, is_marker};
 #[cfg(feature = "registry")]
 pub use registry::{RegistrySchema, SchemaRegistry};
 pub use timestamp::Timestamp;

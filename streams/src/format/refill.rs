@@ -1,16 +1,24 @@
-//! The marks with which a CDC source frames a refill, in which it sends all rows of a table again.
+//! The records and marks with which a CDC source announces a table, or frames a refill, in which it sends all its rows again.
 
 use crate::headers::Headers;
 use serde_json::Value;
 
 const HEADER: &str = "__levada.reload";
+const ANNOUNCEMENT_HEADER: &str = "__levada.schema";
+
+/// Whether a record only tells sinks about its table: an announcement, or the end of a refill. It is neither a row nor an
+/// event, whatever its key, and has no time.
+pub(crate) fn is_marker(value: Option<&[u8]>, headers: &Headers) -> bool {
+    value.is_none() && (headers.last(ANNOUNCEMENT_HEADER).is_some() || RefillMark::of(headers) == Some(RefillMark::End))
+}
 
 /// A record's part in a refill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RefillMark {
-    /// On a truncation that may wait for the end. One without a mark has none, or must take effect at once.
+    /// On a truncation that may wait for the end. One without a mark has none, or must take effect at once. On an
+    /// announcement, it concerns only the sinks that can keep a previous table.
     Begin,
-    /// The records since the last truncation are the whole table.
+    /// The records since the last truncation are the whole table. Without an unfinished refill, it means nothing.
     End,
 }
 

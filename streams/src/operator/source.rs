@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Failure, ProcessError},
-    format::{Columns, Content, FormatError, Formats, Operation, Outline, RefillMark, check_available},
+    format::{Columns, Content, FormatError, Formats, Operation, Outline, RefillMark, check_available, is_marker},
     operator::timestamp::{Extractor, TIME_OF_EACH_ROW, time_of},
     serde::{Nullable, SerdeError, with_window_end},
     task::{Children, Context, Envelope, Raw, ReadState, Row, RowKind, RowTag, Source, TableSignal, catch_panic},
@@ -182,8 +182,8 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
         if self.failure.borrow().is_some() {
             return 0;
         }
-        if is_refill_end(raw) {
-            return partition_time.max(0);
+        if is_marker(raw.value, raw.headers) {
+            return partition_time;
         }
         if self.extractor.is_none() && self.formats.rows {
             // Use the database's commit time, not the later capture time, so that a stream record produced just after
@@ -211,10 +211,10 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
     }
 
     fn read(&self, ctx: Context<'_>, raw: Raw<'_>, to: Children) -> Result<(), ProcessError> {
-        if is_refill_end(raw) {
+        if is_marker(raw.value, raw.headers) {
             // Any other table learns from the worker where a read ends.
-            if ctx.is_global() {
-                ctx.forward_signal(to, TableSignal::EndRead(ctx.partition()), raw.timestamp)?;
+            if ctx.is_global() && RefillMark::of(raw.headers) == Some(RefillMark::End) {
+                ctx.forward_signal(to, TableSignal::EndRead(ctx.partition()), raw.timestamp.max(0))?;
             }
             return Ok(());
         }
@@ -283,11 +283,6 @@ pub(crate) fn source<K: Nullable, V: Nullable>(extractor: Option<Extractor>, for
         let (failure, buffer, names, columns) = Default::default();
         Box::new(TopicSource::<K, V> { extractor, formats, failure, buffer, names, columns, types: PhantomData })
     })
-}
-
-/// Whether a record only tells sinks that a CDC source has sent all rows of a table again. It is neither a row nor an event.
-fn is_refill_end(raw: Raw<'_>) -> bool {
-    raw.value.is_none() && RefillMark::of(raw.headers) == Some(RefillMark::End)
 }
 
 #[cold]

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     error::{Failure, ProcessError},
-    format::Columns,
+    format::{Columns, is_marker},
     headers::Headers,
     ids::{NodeId, StoreId},
     outputs::Outputs,
@@ -195,12 +195,13 @@ impl Task {
         };
         if let Some(panic) = &record.panic {
             self.graph.handle(self.graph.panicked(self.graph.name(input.source), panic))?;
-        } else if record.timestamp < 0 {
+        } else if record.timestamp < 0 && !is_marker(raw.value, raw.headers) {
             let (topic, partition) = (input.topic.clone(), input.partition);
             self.graph.handle(
                 Failure::Timestamp { topic, partition, offset: record.offset, timestamp: record.timestamp }.into(),
             )?;
         } else {
+            // A marker that precedes all rows has no time, and so starts no timer.
             self.graph.stream_time.set(self.graph.stream_time.get().max(record.timestamp));
             self.graph.read(input.source, raw).or_else(|error| self.graph.handle(error))?;
         }

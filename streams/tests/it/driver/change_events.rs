@@ -81,6 +81,7 @@ fn a_global_table_keeps_its_rows_until_a_refill_ends() {
 
     let marked = |id: Option<i64>, event: Option<Value>, mark: &str| {
         let headers = Headers::new().with("__levada.reload", mark);
+        let headers = if event.is_none() { headers.with("__levada.schema", "v1:{}") } else { headers };
         let record = TestRecord { key: id.map(|id| Json(Key { id })), value: event.map(Json), timestamp: 9, headers };
         driver.input_topic::<Option<Json<Key>>, Option<Json<Value>>>("rows").pipe_record(&record).unwrap();
     };
@@ -94,6 +95,12 @@ fn a_global_table_keeps_its_rows_until_a_refill_ends() {
     for id in [None, Some(0)] {
         pipe(&driver, Some(1), "r", &json!(10)).unwrap();
         pipe(&driver, Some(2), "r", &json!(20)).unwrap();
+
+        // An announcement is no truncation, so the end of its repair deletes nothing.
+        for mark in ["", "begin", "end"] {
+            marked(id.map(|_| 1), None, mark);
+            assert_eq!(found(), json!([10, 20]));
+        }
 
         truncate("begin");
         assert_eq!(found(), json!([10, 20]));

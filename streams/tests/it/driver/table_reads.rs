@@ -78,6 +78,29 @@ fn the_end_marker_of_a_refill_is_no_row() {
 }
 
 #[test]
+fn an_announcement_is_no_row_and_its_end_marker_deletes_nothing() {
+    let driver = driver("rows".into());
+    let announce = |key: Option<i64>, mark: &str| {
+        let headers = Headers::new().with("__levada.schema", "v1:{}").with("__levada.reload", mark);
+        let record = TestRecord { key: key.map(Json), value: None, timestamp: 0, headers };
+        driver.input_topic::<Option<Json<i64>>, Option<Json<Value>>>("rows").pipe_record(&record).unwrap();
+    };
+
+    announce(Some(0), "");
+    rows(&driver, "c", [(1, 1), (2, 2)]);
+    assert_eq!(changes(&driver), [(1, Some(1)), (2, Some(2))]);
+
+    for key in [None, Some(1)] {
+        announce(key, "begin");
+        rows(&driver, "u", [(2, 3)]);
+        announce(key, "end");
+    }
+
+    assert!(changes(&driver).iter().all(|change| *change == (2, Some(3))));
+    assert_eq!(driver.dropped_records(), 0);
+}
+
+#[test]
 fn a_first_read_reaches_windows_in_the_order_of_time() {
     let driver = driver("rows".into());
     rows(&driver, "r", (300..600).rev().map(|id| (id, id)));
