@@ -3,8 +3,7 @@
 use super::{Dialect, Settings};
 use levada_connector_api::{Schema, SinkRecord, Struct, Value};
 use levada_connector_support::change_events::{has_placeholders, is_about_capture, is_envelope};
-use levada_table_format::records::RefillMark;
-use levada_table_sync::target::follower::is_announcement;
+use levada_table_format::records::{RefillMark, announced_schema};
 use std::sync::Arc;
 
 pub use levada_connector_support::change_events::{Placeholder, UNSENT, unsent};
@@ -78,7 +77,8 @@ pub fn removed_row(record: &SinkRecord) -> Result<Option<&Struct>, String> {
 /// The change that a record represents, or the reason to reject the record.
 pub fn change<'a>(record: &'a SinkRecord, settings: &Settings) -> Result<Change<'a>, String> {
     match (&record.value, record.value_schema.as_deref()) {
-        (Value::Null, _) if is_announcement(record) => Ok(Change::Skip),
+        // The announcement of a change log has a key, which deletes nothing.
+        (Value::Null, _) if announced_schema(&record.headers).is_some() => Ok(Change::Skip),
         (Value::Null, _) if settings.mirror.is_some() && record.key.is_null() => Ok(Change::Skip),
         // A tombstone does not identify its table, so it is skipped. The preceding delete event has already deleted the
         // row.

@@ -57,7 +57,12 @@ pub(super) struct Refills<D: Mirroring> {
 
 /// Whether a record begins, ends or supersedes a refill. It has to be written alone.
 pub(super) fn is_boundary(record: &SinkRecord, settings: &Settings) -> bool {
-    record.key.is_null() && (RefillMark::of(&record.headers).is_some() || event::is_truncation(record, settings))
+    let is_marked = match RefillMark::of(&record.headers) {
+        // No read need follow an announcement with this mark. Its end marker would then delete all rows that were not repaired.
+        Some(RefillMark::Begin) => !record.value.is_null(),
+        mark => mark.is_some(),
+    };
+    record.key.is_null() && (is_marked || event::is_truncation(record, settings))
 }
 
 impl<D: Mirroring> Refills<D> {
@@ -444,4 +449,57 @@ async fn count<D: Mirroring>(connection: &mut D::Connection, sql: &str) -> Drive
     let rows = run::<D>(connection, sql).await?;
     let count = rows.iter().flatten().find_map(|count| count.parse().ok());
     Ok(count.ok_or_else(|| Mismatch("the rows of the table cannot be counted".to_owned()))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sink::Dialect;
+    use levada_connector_api::{Headers, Schema, SchemaType, TimestampType, Value};
+    use levada_table_format::records::{Description, TableAnnouncement};
+
+    fn record(key: Value, headers: Headers) -> SinkRecord {
+        SinkRecord {
+            topic: "t".into(),
+            partition: 0,
+            offset: 0,
+            key_schema: None,
+            key,
+            value_schema: None,
+            value: Value::Null,
+            timestamp: 0,
+            timestamp_type: TimestampType::CreateTime,
+            headers,
+            original_topic: None,
+        }
+    }
+
+    #[test]
+    fn an_announcement_neither_begins_a_refill_nor_deletes_a_row() {
+        let keys = [
+            ("connection.url", "jdbc:postgresql://localhost/db"),
+            ("connection.username", "user"),
+            ("connection.password", "password"),
+            ("insert.mode", "upsert"),
+            ("primary.key.mode", "record_key"),
+            ("delete.enabled", "true"),
+            ("truncate.enabled", "true"),
+        ];
+        let config = keys.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let settings = Settings::read(Dialect::Debezium, &config).unwrap();
+
+        let row = Arc::new(Schema::new(SchemaType::Struct));
+        let mut headers = RefillMark::Begin.headers();
+        headers.push(TableAnnouncement { row, description: Description::default() }.header());
+
+        for key in [Value::Null, Value::Int32(0)] {
+            let announcement = record(key, headers.clone());
+            assert!(!is_boundary(&announcement, &settings));
+            assert!(matches!(event::change(&announcement, &settings), Ok(Change::Skip)));
+        }
+
+        let tombstone = record(Value::Int32(0), Headers::new());
+        assert!(matches!(event::change(&tombstone, &settings), Ok(Change::Delete)));
+        assert!(is_boundary(&record(Value::Null, RefillMark::End(DeleteLimit::UNLIMITED).headers()), &settings));
+    }
 }
