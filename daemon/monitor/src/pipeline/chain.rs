@@ -6,10 +6,28 @@ use levada_connect::{
     routers::{REGEX_ROUTER, Routers},
 };
 use levada_connector_api::ConnectorKind;
-use levada_transforms::{FieldChange, aliases};
+use levada_transforms::aliases;
 
 /// The alias of the transform that `preset=changes` gives a sink.
 const PRESET_ALIAS: &str = "changes";
+
+/// The simple names of the built-in transforms that neither add nor rename a field.
+const KEEP_NAMES: &[&str] = &[
+    "Cast",
+    "CelFilter",
+    "DropHeaders",
+    "Filter",
+    "FilterByFieldValue",
+    "Hash",
+    "HeaderFrom",
+    "InsertHeader",
+    "MaskField",
+    "RegexRouter",
+    "SetSchemaMetadata",
+    "TimestampConverter",
+    "TimezoneConverter",
+    "TombstoneHandler",
+];
 
 /// Whether a setting only gives the tables without a key their old rows, as the preset does. A remedy for one such table
 /// sets it, which must not affect the others.
@@ -48,7 +66,13 @@ impl Chain {
         let routers = Routers::of(stored, &[REGEX_ROUTER], &connector.transforms);
         let keeps_records = keeps_preset && routers.count() == own.len();
 
-        let keeps_names = connector.transforms.iter().all(|link| link.fields < FieldChange::Names);
+        // A plugin may have the simple name of a built-in transform. It counts as consuming events.
+        let keeps_names = connector.transforms.iter().all(|link| !link.consumes_events)
+            && own.iter().all(|alias| {
+                let class = stored.get(&format!("transforms.{alias}.type"));
+                let name = class.and_then(|class| class.trim().rsplit('.').next()?.split('$').next());
+                name.is_some_and(|name| KEEP_NAMES.contains(&name))
+            });
         Self { routers, keeps_records, keeps_names, adds_row_keys }
     }
 
