@@ -1,6 +1,6 @@
 //! A tombstone without a key, whose header has a table's row schema. Consumers of Debezium's events skip such a record.
 
-use super::{header_text, text_header};
+use super::{header_text, headers::raw_header_text, text_header};
 use crate::is_default;
 use levada_connector_api::{Header, Headers, RawHeader, Schema, SchemaType};
 use serde::{Deserialize, Serialize};
@@ -17,8 +17,16 @@ pub fn announcement(row: &Schema) -> Header {
 
 /// The row schema that a record announces, or `None` if the record is not an announcement.
 pub fn announced_schema(headers: &Headers) -> Option<Result<Arc<Schema>, serde_json::Error>> {
-    let text = header_text(headers, HEADER)?;
-    Some(serde_json::from_str(text.strip_prefix(PREFIX).unwrap_or(text)).map(StoredSchema::into_schema))
+    header_text(headers, HEADER).map(parse)
+}
+
+/// As [`announced_schema`], for a record in the log.
+pub(super) fn raw_announced_schema(headers: &[RawHeader]) -> Option<Result<Arc<Schema>, serde_json::Error>> {
+    raw_header_text(headers, HEADER).map(|text| parse(&text))
+}
+
+fn parse(text: &str) -> Result<Arc<Schema>, serde_json::Error> {
+    serde_json::from_str(text.strip_prefix(PREFIX).unwrap_or(text)).map(StoredSchema::into_schema)
 }
 
 /// Whether a record of the log only announces a schema, and so is not a row.

@@ -1,7 +1,7 @@
 //! Writes and reads the headers that carry text.
 
-use levada_connector_api::{Header, Headers, Schema, SchemaType, Value};
-use std::sync::Arc;
+use levada_connector_api::{Header, Headers, RawHeader, Schema, SchemaType, Value};
+use std::{borrow::Cow, sync::Arc};
 
 /// A header with a string schema.
 pub fn text_header(key: &str, text: &str) -> Header {
@@ -19,4 +19,17 @@ pub fn header_text<'a>(headers: &'a Headers, key: &str) -> Option<&'a str> {
         Value::Bytes(bytes) => str::from_utf8(bytes).ok(),
         _ => None,
     }
+}
+
+/// The text of a header in the log, which must not be JSON itself. Its header converter has written it as text, or as JSON
+/// with or without a schema.
+pub(super) fn raw_header_text<'a>(headers: &'a [RawHeader], key: &str) -> Option<Cow<'a, str>> {
+    let header = headers.iter().rfind(|header| header.key.as_str() == key)?;
+    let text = str::from_utf8(header.value.as_ref()?).ok()?;
+    if !text.starts_with(['"', '{']) {
+        return Some(text.into());
+    }
+
+    let json: serde_json::Value = serde_json::from_str(text).ok()?;
+    Some(json.get("payload").unwrap_or(&json).as_str()?.to_owned().into())
 }

@@ -1,8 +1,7 @@
 //! The header that marks the records of a resynchronization.
 
-use super::{delete_limit::DeleteLimit, header_text, text_header};
+use super::{delete_limit::DeleteLimit, header_text, headers::raw_header_text, text_header};
 use levada_connector_api::{Header, Headers, RawHeader};
-use serde_json::Value;
 
 const HEADER: &str = "__levada.reload";
 /// The start of a mark that has a number of rows. Earlier releases do not know it, and so keep the old rows.
@@ -53,14 +52,9 @@ impl ResyncMark {
         Self::parse(header_text(headers, HEADER)?)
     }
 
-    /// The mark of a record in the log. Its header converter has written it as text, or as JSON with or without a schema.
+    /// The mark of a record in the log.
     pub fn of_raw(headers: &[RawHeader]) -> Option<Self> {
-        let header = headers.iter().rfind(|header| header.key.as_str() == HEADER)?;
-        let text = str::from_utf8(header.value.as_ref()?).ok()?;
-        Self::parse(text).or_else(|| {
-            let json: Value = serde_json::from_str(text).ok()?;
-            Self::parse(json.get("payload").unwrap_or(&json).as_str()?)
-        })
+        Self::parse(&raw_header_text(headers, HEADER)?)
     }
 
     fn parse(text: &str) -> Option<Self> {

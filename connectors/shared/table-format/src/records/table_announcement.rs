@@ -5,10 +5,10 @@
 //! says that the table is wrong until the next end marker.
 
 use super::{
-    announcement::{announced_schema, announcement},
+    announcement::{announced_schema, announcement, raw_announced_schema},
     description::Description,
 };
-use levada_connector_api::{Header, Headers, Schema, declare_extensions};
+use levada_connector_api::{Header, Headers, RawHeader, Schema, declare_extensions};
 use std::sync::Arc;
 
 declare_extensions! {
@@ -29,7 +29,16 @@ pub struct TableAnnouncement {
 impl TableAnnouncement {
     /// The announcement in a record's headers. An end marker has none.
     pub fn of(headers: &Headers) -> Option<Result<Self, serde_json::Error>> {
-        let mut row = match announced_schema(headers)? {
+        Self::of_schema(announced_schema(headers)?)
+    }
+
+    /// The announcement of a record in the log.
+    pub fn of_raw(headers: &[RawHeader]) -> Option<Result<Self, serde_json::Error>> {
+        Self::of_schema(raw_announced_schema(headers)?)
+    }
+
+    fn of_schema(announced: Result<Arc<Schema>, serde_json::Error>) -> Option<Result<Self, serde_json::Error>> {
+        let mut row = match announced {
             Ok(row) => Arc::unwrap_or_clone(row),
             Err(error) => return Some(Err(error)),
         };
@@ -49,8 +58,9 @@ impl TableAnnouncement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{DeleteLimit, RefillMark};
+    use crate::records::{DeleteLimit, RefillMark, header_text};
     use levada_connector_api::SchemaType;
+    use serde_json::json;
 
     #[test]
     fn the_row_schema_arrives_without_the_description_and_an_end_marker_has_neither() {
@@ -60,5 +70,18 @@ mod tests {
 
         assert_eq!(TableAnnouncement::of(&vec![sent.header()].into()).unwrap().unwrap(), sent);
         assert!(TableAnnouncement::of(&RefillMark::End(DeleteLimit::UNLIMITED).headers()).is_none());
+    }
+
+    #[test]
+    fn the_log_may_have_the_header_as_text_or_as_json() {
+        let sent =
+            TableAnnouncement { row: Arc::new(Schema::new(SchemaType::Struct)), description: Description::default() };
+        let headers = Headers::from(vec![sent.header()]);
+        let text = header_text(&headers, "__levada.schema").unwrap();
+
+        for written in [text.to_owned(), json!(text).to_string(), json!({"payload": text}).to_string()] {
+            let raw = RawHeader { key: "__levada.schema".into(), value: Some(written.into()) };
+            assert_eq!(TableAnnouncement::of_raw(&[raw]).unwrap().unwrap(), sent);
+        }
     }
 }
