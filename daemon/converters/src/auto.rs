@@ -120,6 +120,10 @@ impl Converter for AutoConverter {
         }
     }
 
+    fn round_trip_schema(&self, schema: &Arc<Schema>) -> Option<Arc<Schema>> {
+        self.writer(Some(schema)).round_trip_schema(schema)
+    }
+
     fn batch_reader<'a>(&'a self, topic: &'a str, picker: Picker<'a>) -> Option<Box<dyn BatchReader + 'a>> {
         Some(Box::new(AutoReader { converter: self, registered: self.registered.batch_reader(topic, picker)? }))
     }

@@ -92,6 +92,13 @@ pub trait Converter: Send + Sync {
         self.to_connect(topic, bytes)
     }
 
+    /// The schema with which it would read the values of `schema`, if a converter with the same keys had written them.
+    /// `None` if that is unknown. The call registers nothing, and never blocks.
+    fn round_trip_schema(&self, schema: &Arc<Schema>) -> Option<Arc<Schema>> {
+        let _ = schema;
+        None
+    }
+
     /// A faster reader for the keys or values of one batch of `topic`, if the converter has one.
     fn batch_reader<'a>(&'a self, topic: &'a str, picker: Picker<'a>) -> Option<Box<dyn BatchReader + 'a>> {
         let _ = (topic, picker);

@@ -267,6 +267,16 @@ impl Converter for JsonConverter {
         self.read(bytes)
     }
 
+    fn round_trip_schema(&self, written: &Arc<Schema>) -> Option<Arc<Schema>> {
+        if !self.options.schemas_enable || self.options.schema_content.is_some() {
+            return None;
+        }
+
+        let mut text = Vec::new();
+        schema::write(written, None, self.style(), &mut text).ok()?;
+        schema::read(&Json::parse(&Bytes::from(text)).ok()??).ok()?
+    }
+
     fn batch_reader<'a>(&'a self, _topic: &'a str, picker: Picker<'a>) -> Option<Box<dyn BatchReader + 'a>> {
         if !self.options.schemas_enable || self.options.schema_content.is_some() {
             return None;

@@ -16,6 +16,7 @@ use levada_connector_api::{
 use levada_formats::avro::{AvroDecoder, AvroMapping, AvroPlan, AvroSchema, avro_schema, with_original_names};
 use levada_formats::json_value::Defaults;
 use levada_schema_registry::{Content, SchemaType};
+use std::sync::Arc;
 
 /// Avro, mapped as Confluent's `AvroData` maps it.
 pub(crate) struct AvroFormat {
@@ -130,6 +131,10 @@ impl ReadValue for AvroReader {
             )));
         }
         Ok(SchemaAndValue { schema: self.schema.connect(), value })
+    }
+
+    fn schema(&self) -> Option<Arc<Schema>> {
+        self.schema.connect()
     }
 
     fn pick(&self, bytes: Bytes, picker: &mut Picker<'_>) -> Option<SchemaAndValue> {

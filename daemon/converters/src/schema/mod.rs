@@ -99,6 +99,9 @@ pub(crate) trait ReadValue: Send + Sync {
     /// Reads the value that follows the schema id.
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError>;
 
+    /// The schema of the values that a writer of this format has written.
+    fn schema(&self) -> Option<Arc<Schema>>;
+
     /// As [`BatchReader::read`].
     fn pick(&self, bytes: Bytes, _: &mut Picker<'_>) -> Option<SchemaAndValue> {
         self.read(bytes).ok()
@@ -167,6 +170,14 @@ fn json_reader(config: &Config) -> Result<Option<JsonConverter>, ConvertError> {
     }
 
     JsonConverter::from_config(config).map(Some)
+}
+
+/// As [`Converter::round_trip_schema`].
+fn round_trip_schema(format: &impl Format, schema: &Schema) -> Option<Arc<Schema>> {
+    let (content, _) = format.schema(Some(schema)).ok()?;
+    let known = Known { id: 0, guid: String::new(), version: None, content, references: Vec::new() };
+
+    format.reader(&known).ok()?.schema()
 }
 
 struct Writer {
@@ -410,6 +421,11 @@ impl<F: Format> Converter for SchemaConverter<F> {
 
         let (id, body) = framing::split(self.options.is_key, headers, bytes)?;
         self.reader(topic, id)?.read(body)
+    }
+
+    fn round_trip_schema(&self, schema: &Arc<Schema>) -> Option<Arc<Schema>> {
+        // A schema that the format cannot express is in the topic as JSON, if at all.
+        round_trip_schema(&self.format, schema).or_else(|| self.json.as_ref()?.round_trip_schema(schema))
     }
 
     fn batch_reader<'a>(&'a self, topic: &'a str, picker: Picker<'a>) -> Option<Box<dyn BatchReader + 'a>> {

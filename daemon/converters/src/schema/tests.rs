@@ -64,6 +64,23 @@ fn row() -> SchemaAndValue {
 }
 
 #[test]
+fn the_schema_after_a_round_trip_is_known_without_a_value() {
+    fn check<F: Format>(given: &SchemaAndValue) {
+        let format = format::<F>(&[]);
+        let expected = round_trip(&format, given).schema;
+        assert_eq!(round_trip_schema(&format, given.schema.as_ref().unwrap()), expected, "{}", F::CLASS);
+    }
+
+    let given = row();
+    check::<AvroFormat>(&given);
+    check::<JsonSchemaFormat>(&given);
+    check::<ProtobufFormat>(&given);
+
+    let json = JsonConverter::from_config(&Config::new()).unwrap();
+    assert_eq!(json.round_trip_schema(given.schema.as_ref().unwrap()), given.schema);
+}
+
+#[test]
 fn json_schema_keeps_the_whole_connect_schema() {
     for given in [row(), connect(json!({"type": "string"}), json!("a")), connect(Json::Null, json!({"a": [1]}))] {
         assert_eq!(round_trip(&format::<JsonSchemaFormat>(&[]), &given), given);

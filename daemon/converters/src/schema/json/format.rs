@@ -121,6 +121,10 @@ struct Reader {
 }
 
 impl ReadValue for Reader {
+    fn schema(&self) -> Option<Arc<Schema>> {
+        (!matches!(self.root.form, Form::Free)).then(|| Arc::clone(&self.root.schema))
+    }
+
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
         validate(self.validator.as_ref(), &bytes)?;
         if matches!(self.root.form, Form::Object(_))

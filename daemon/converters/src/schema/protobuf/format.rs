@@ -181,6 +181,10 @@ impl Reader {
 }
 
 impl ReadValue for Reader {
+    fn schema(&self) -> Option<Arc<Schema>> {
+        Some(Arc::clone(&self.plan(vec![0]).ok()?.root.schema))
+    }
+
     fn read(&self, mut bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
         if let Some(first) = self.first.get().filter(|_| bytes.first() == Some(&0)) {
             bytes.advance(1);
