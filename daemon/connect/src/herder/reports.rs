@@ -16,9 +16,8 @@ use crate::{
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, TaskSignal};
 use levada_env::{Clock, RealClock};
-use levada_table_format::calls::ColumnEnds;
 use levada_table_sync::{
-    GoneTables, ReportUnfilled, Review, RowSchemas,
+    ReportUnfilled, Review,
     consistency::{
         OtherMoments,
         config::{cut_topic_of_source, topic_namespace},
@@ -27,7 +26,7 @@ use levada_table_sync::{
 use levada_telemetry::secrets;
 use parking_lot::{Mutex, RwLock};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -91,20 +90,6 @@ impl TaskReports {
         let servers = |name: &str, key: &str| self.configs.read().config(name)?.get(key).cloned();
         servers(source, "producer.override.bootstrap.servers")
             == servers(&sink.connector, "consumer.override.bootstrap.servers")
-    }
-
-    /// Unites what sources say about the topics that they write on the cluster of `sink`.
-    fn by_written_topic<T>(
-        &self,
-        sink: &TaskId,
-        status_records: BTreeMap<String, BTreeMap<String, T>>,
-    ) -> BTreeMap<String, T> {
-        let mut united = BTreeMap::new();
-        for (source, mut topics) in status_records.into_iter().filter(|(source, _)| self.shares_cluster(source, sink)) {
-            topics.retain(|topic, _| self.is_writer(&source, topic));
-            united.append(&mut topics);
-        }
-        united
     }
 
     /// Sets the version that a task's statuses carry.
@@ -231,34 +216,6 @@ impl TableKnowledge for TaskReports {
 
         sources.retain(|name, _| self.shares_cluster(name, task));
         CutCoverage::of(&sources.into_values().collect::<Vec<_>>())
-    }
-
-    fn former_columns(&self, task: &TaskId) -> BTreeMap<String, Vec<String>> {
-        self.by_written_topic(task, self.statuses.status_records.former_columns.all())
-    }
-
-    fn column_ends(&self, task: &TaskId) -> ColumnEnds {
-        self.by_written_topic(task, self.statuses.status_records.column_ends.all())
-    }
-
-    fn empty_tables(&self, task: &TaskId) -> BTreeMap<String, RowSchemas> {
-        let status_records = self.statuses.status_records.empty_tables.all().into_values();
-        let readable = status_records.filter(|status_record| self.shares_cluster(&status_record.source, task));
-        readable.map(|status_record| (status_record.topic, status_record.schemas)).collect()
-    }
-
-    fn empty_tables_version(&self) -> u64 {
-        let status_records = &self.statuses.status_records;
-        status_records.empty_tables.version() + status_records.handled_tables.version()
-    }
-
-    fn empty_tables_handled<'a>(&'a self, task: &'a TaskId, topics: Option<BTreeSet<String>>) -> BoxFuture<'a, ()> {
-        let status_records = &self.statuses.status_records;
-        Box::pin(status_records.share(&status_records.handled_tables, &task.connector, topics))
-    }
-
-    fn gone_tables(&self, task: &TaskId) -> GoneTables {
-        self.by_written_topic(task, self.statuses.status_records.gone_tables.all())
     }
 
     fn settled_ms(&self, task: &TaskId, topic: &str) -> Option<i64> {

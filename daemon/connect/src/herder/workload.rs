@@ -75,7 +75,7 @@ impl Workload {
     }
 
     /// Whether the group has a worker of an earlier release, which plugins may ask.
-    pub(super) fn has_older_workers(&self) -> bool {
+    pub fn has_older_workers(&self) -> bool {
         self.assignment().is_some_and(|own| own.plan.format_level < FORMAT_LEVEL)
     }
 

@@ -226,11 +226,11 @@ impl Run<'_> {
         let config = options.clients.under(self.config.clone());
         let name = config.get("name").map_or("", String::as_str);
         let task = SinkTaskOptions::from_config(name, &config, options.times, "connector-preview".to_owned());
-        let mut consumer = task.map_err(|error| PreviewError::Invalid(error.to_string()))?.consumer;
-        consumer.excluded_topics = options.policy.restrictions.reserved_topics();
+        let mut task = task.map_err(|error| PreviewError::Invalid(error.to_string()))?;
+        task.consumer.excluded_topics = options.policy.restrictions.reserved_topics();
         let fetched = block_on(&schemas.runtime, async {
             let bus = bus.for_connector(&config).unwrap_or_else(|| Arc::clone(bus));
-            topics::first_records(&*bus, &consumer, &self.limits).await
+            topics::first_records(&*bus, &task, &self.limits).await
         })?;
         for topic in &fetched.missing {
             self.report.note(format!("topic {topic} does not exist"));

@@ -1,9 +1,11 @@
 //! Reads the first records of a sink's topics, without joining its group.
 
 use super::PreviewError;
-use levada_bus::{Bus, ConsumedRecord, ConsumerOptions};
-use levada_connector_api::{PreviewLimits, TopicPartition};
+use crate::sink_task::SinkTaskOptions;
+use levada_bus::{Bus, ConsumedRecord};
+use levada_connector_api::{Preset, PreviewLimits, TopicPartition};
 use levada_env::time;
+use levada_table_format::records::is_announcement;
 
 #[derive(Default)]
 pub(super) struct Fetched {
@@ -17,11 +19,11 @@ pub(super) struct Fetched {
 /// Reads partition by partition, each from its start.
 pub(super) async fn first_records(
     bus: &dyn Bus,
-    consumer: &ConsumerOptions,
+    options: &SinkTaskOptions,
     limits: &PreviewLimits,
 ) -> Result<Fetched, PreviewError> {
     let mut fetched = Fetched::default();
-    match time::timeout(limits.timeout, read(bus, consumer, limits, &mut fetched)).await {
+    match time::timeout(limits.timeout, read(bus, options, limits, &mut fetched)).await {
         Ok(result) => result?,
         Err(_) => fetched.is_truncated = true,
     }
@@ -30,10 +32,11 @@ pub(super) async fn first_records(
 
 async fn read(
     bus: &dyn Bus,
-    consumer: &ConsumerOptions,
+    options: &SinkTaskOptions,
     limits: &PreviewLimits,
     fetched: &mut Fetched,
 ) -> levada_bus::Result<()> {
+    let consumer = &options.consumer;
     let mut positions = bus.group_positions(consumer).await?;
     positions.partitions.sort_by(|one, other| one.partition.cmp(&other.partition));
     fetched.missing = positions.missing;
@@ -47,6 +50,12 @@ async fn read(
             }
             offset = batch.next_offset;
             for record in batch.records {
+                // Only in a mirror does a marker pass the converters and the transforms.
+                if record.value.is_none() && is_announcement(&record.headers) && options.preset != Some(Preset::Mirror)
+                {
+                    continue;
+                }
+
                 let headers = record.headers.iter().map(|header| &header.value);
                 bytes += headers.chain([&record.key, &record.value]).flatten().map(|part| part.len()).sum::<usize>();
                 fetched.is_truncated = bytes > limits.bytes;

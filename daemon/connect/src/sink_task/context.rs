@@ -23,16 +23,14 @@ use levada_connector_api::{
 use levada_converters::{Converter, HeaderConverter};
 use levada_env::{Instant, time};
 use levada_plugin_host::StageFailure;
-use levada_table_format::calls::{
-    FindReplayStart, FindSkippedChange, HasOpenGap, ReadColumnEnds, ReadSettledTime, ReportStops,
-};
+use levada_table_format::calls::{FindReplayStart, FindSkippedChange, HasOpenGap, ReadSettledTime, ReportStops};
 use levada_table_sync::{
-    ReadGoneTables, ReportUnfilled,
+    ReportUnfilled,
     consistency::{CheckMoments, FindCut, LeftOut, ReadOtherMoments, ReportMoment},
 };
 use parking_lot::Mutex;
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::HashMap,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -306,17 +304,11 @@ impl SinkTaskContext for Context {
         self.shared.runtime.knowledge.has_older_workers()
     }
 
-    fn former_columns(&self) -> BTreeMap<String, Vec<String>> {
-        self.shared.runtime.knowledge.former_columns(&self.shared.id)
-    }
-
     fn extension(&self, name: &str, request: &[u8]) -> Response {
         let knowledge = &self.shared.runtime.knowledge;
         let task = &self.shared.id;
 
         match name {
-            ReadColumnEnds::NAME => respond(request, |ReadColumnEnds {}| Ok(knowledge.column_ends(task))),
-            ReadGoneTables::NAME => respond(request, |ReadGoneTables {}| Ok(knowledge.gone_tables(task))),
             ReadSettledTime::NAME => {
                 respond(request, |ReadSettledTime { topic }| Ok(knowledge.settled_ms(task, &topic)))
             }

@@ -8,7 +8,6 @@ mod commit;
 mod context;
 mod cuts;
 mod dead_letters;
-mod empty_tables;
 mod head_start;
 mod late_start;
 mod merging;

@@ -1,11 +1,13 @@
 //! Converts and transforms fetched records into sink records, and applies `errors.*` to failures.
 
+mod broken_refills;
 mod conflicts;
 mod decode;
 mod headers;
+mod markers;
+mod model_event;
 mod names;
 mod packed;
-mod refill_ends;
 mod staged;
 
 use super::{
@@ -27,11 +29,13 @@ use levada_connector_api::{
 };
 use levada_converters::{BatchReader, ConvertError, Converter, SchemaAndValue};
 use levada_table_format::records::is_announcement;
+use markers::Markers;
 use names::Names;
 use packed::Packer;
 use parking_lot::Mutex;
-use refill_ends::BrokenRefills;
 use std::{ops::ControlFlow, sync::Arc};
+
+pub(super) use markers::is_marker;
 
 /// The dead letter queue, shared with the task's context.
 pub(super) type SharedDeadLetters = Arc<Mutex<Option<DeadLetters>>>;
@@ -44,8 +48,8 @@ pub(super) struct Needs {
     projection: Arc<Projection>,
     /// Whether they all take packed records.
     is_packed: bool,
-    /// `None` unless the task gets the end markers of refills.
-    pub(super) refills: Option<BrokenRefills>,
+    /// `None` unless the task gets the markers of a change log.
+    pub(super) markers: Option<Markers>,
     /// `None` unless two topics may get one table.
     names: Option<Mutex<Names>>,
     admitted: Mutex<AdmittedTopics>,
@@ -62,7 +66,7 @@ impl Needs {
         Self {
             projection: Arc::new(projection),
             is_packed: packed::is_supported(spec, task),
-            refills: refill_ends::are_wanted(task).then(BrokenRefills::default),
+            markers: Markers::wanted_by(task, spec.options.preset),
             names: names.map(Mutex::new),
             admitted: Mutex::default(),
         }
@@ -124,19 +128,23 @@ fn convert_partition(
     fetched: PartitionRecords,
     out: &mut SinkBlock,
 ) -> Result<bool, Unconverted> {
-    let PartitionRecords { partition, mut records, .. } = fetched;
+    let PartitionRecords { partition, records, .. } = fetched;
+    let mut records = records.into_iter();
 
-    while needs.refills.is_some()
-        && let Some((index, mark)) = refill_ends::find(&records)
-    {
-        let earlier = records.drain(..index).collect();
+    while let Some(index) = needs.markers.as_ref().and_then(|markers| markers.find(records.as_slice())) {
+        let earlier = records.by_ref().take(index).collect();
         if !convert_run(shared, spec, needs, dead_letters, &partition, earlier, out)? {
             return Ok(false);
         }
-        out.push(refill_ends::routed(shared, spec, &partition, &records.remove(0), mark));
+
+        if let Some(marker) = records.next()
+            && !markers::convert(shared, spec, dead_letters, &partition, &marker, out)?
+        {
+            return Ok(false);
+        }
     }
 
-    convert_run(shared, spec, needs, dead_letters, &partition, records, out)
+    convert_run(shared, spec, needs, dead_letters, &partition, records.collect(), out)
 }
 
 /// As [`convert`], for records that all pass the converters and the transforms.
@@ -150,9 +158,13 @@ fn convert_run(
     out: &mut SinkBlock,
 ) -> Result<bool, Unconverted> {
     if spec.options.preset != Some(Preset::Mirror) {
-        // Any other sink would write an announcement as an empty row, or reject it as a delete without a key.
+        // A sink that does not take markers would write one as an empty row, or reject it as a delete without a key.
         records.retain(|record| record.value.is_some() || !is_announcement(&record.headers));
     }
+    if records.is_empty() {
+        return Ok(true);
+    }
+
     if staged::is_staged(spec) {
         return staged::convert(shared, spec, dead_letters, partition, &records, out);
     }

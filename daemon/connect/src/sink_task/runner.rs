@@ -10,17 +10,15 @@ use super::{
     context::{Context, Reports},
     cuts,
     dead_letters::DeadLetters,
-    empty_tables::{self, EmptyTables},
     late_start,
     merging::Collected,
     offsets::Offsets,
     put_limit::PutLimit,
-    record::{Needs, SharedDeadLetters},
+    record::{Needs, SharedDeadLetters, is_marker},
     resend,
     skipped_rows::SkippedRows,
     spare_partitions::SparePartitions,
     target_check::TargetCheck,
-    unrecoverable,
 };
 use crate::task::{
     BUS_RETRY, Body, CommitTimer, Next, Overlapped, SharedTaskState, StartError, TargetState, TaskFailure, TaskHandle,
@@ -106,7 +104,6 @@ fn run(
         offsets: Offsets::new(spec.options.cut_topic.clone()),
         old_records: OldRecords::default(),
         target_check: TargetCheck::default(),
-        empty_tables: if started.is_ok() { EmptyTables::start(shared, &spec, &*task) } else { None },
         spec,
         is_movable: task.is_movable(),
         idle_puts: task.idle_put_interval().map(IdlePuts::new),
@@ -172,8 +169,6 @@ struct Runner {
     put_limit: PutLimit,
     /// `None` unless the task wants empty puts.
     idle_puts: Option<IdlePuts>,
-    /// `None` unless the task creates the tables that have no row.
-    empty_tables: Option<EmptyTables>,
     /// Memory for the next batch.
     spare: SinkBlock,
     last_conversion: Duration,
@@ -261,7 +256,6 @@ impl Runner {
             self.merging = None;
             self.await_put()?;
             self.check_target()?;
-            self.create_empty_tables();
             // Commit between two puts, so that the commit does not have to wait for the next put.
             self.commit_if_due(settled)?;
             self.retry_stopped_tables()?;
@@ -274,7 +268,6 @@ impl Runner {
             if self.is_movable
                 && self.target_check.is_done()
                 && self.idle_puts.is_none()
-                && self.empty_tables.is_none()
                 && !self.old_records.has_waiting()
                 && self.idle_polls >= POLLS_BEFORE_SUSPENSION
                 && self.consumer.is_nonblocking()
@@ -292,12 +285,6 @@ impl Runner {
         for partition in self.old_records.take_released(&self.shared, &*self.consumer) {
             let is_paused = self.context.requests.lock().is_paused(&partition);
             self.consumer.set_partition_paused(&partition, is_paused);
-        }
-    }
-
-    fn create_empty_tables(&mut self) {
-        if let Some(tables) = self.empty_tables.as_mut().filter(|_| !self.paused) {
-            tables.check(&self.shared, &mut self.spec, &**self.task.lock());
         }
     }
 
@@ -380,9 +367,6 @@ impl Runner {
         if let Some(idle) = self.idle_puts.as_ref().filter(|_| !self.paused && self.waiting.is_empty()) {
             wait = wait.min(idle.remaining());
         }
-        if self.empty_tables.is_some() && !self.paused {
-            wait = wait.min(empty_tables::CHECK_INTERVAL);
-        }
         if let Some(due_at) = self.target_check.due_at()
             && !self.paused
         {
@@ -464,13 +448,14 @@ impl Runner {
                 continue;
             }
 
-            let first = batch.records.records().find(|record| {
+            let mut records = batch.records.records().filter(|record| {
                 record.partition() == partition.partition && *record.original_topic() == partition.topic
             });
-            let first_offset = first.map_or(*next, |record| record.offset());
+            let first_offset = records.clone().next().map_or(*next, |record| record.offset());
             begun |= self.offsets.begin(partition, first_offset);
-            if first.is_none() && self.offsets.is_trimmed(partition) {
-                late_start::report_without_record(&self.shared, &partition.topic, first_offset);
+
+            if self.offsets.is_trimmed(partition) && records.all(is_marker) {
+                late_start::report_without_row(&self.shared, &partition.topic, *next);
             }
         }
         if !begun {
@@ -551,7 +536,8 @@ impl Runner {
             None => self.shared.call_succeeded("fetch"),
             Some(error) => self.shared.call_failed("fetch", &error),
         }
-        unrecoverable::report(&self.shared, &self.spec.options, self.consumer.take_lost());
+        let lost = self.consumer.take_lost();
+        self.report_lost(lost);
     }
 
     /// Shuts down gracefully: commits, then closes.

@@ -1,8 +1,8 @@
 //! The status records in the status topic, as the monitor and the tasks read and write them.
 
 use super::{
-    reviews::Reviews, status_record_map::StatusRecordMap, status_records::StatusRecords, topic::InternalTopic,
-    unfilled_tables::UnfilledTables,
+    retired_records::RetiredRecords, reviews::Reviews, status_record_map::StatusRecordMap,
+    status_records::StatusRecords, topic::InternalTopic, unfilled_tables::UnfilledTables,
 };
 use levada_bus::{TopicRecord, WriteRecord};
 use serde::{Serialize, de::DeserializeOwned};
@@ -19,6 +19,8 @@ pub struct StatusRecordStore {
     pub reviews: Reviews,
     /// What may become a stored report.
     pub unfilled: UnfilledTables,
+    /// What earlier releases have left.
+    pub retired: RetiredRecords,
 }
 
 impl Deref for StatusRecordStore {
@@ -36,6 +38,7 @@ impl StatusRecordStore {
             status_records: StatusRecords::default(),
             reviews: Reviews::default(),
             unfilled: UnfilledTables::default(),
+            retired: RetiredRecords::default(),
         }
     }
 
@@ -43,6 +46,7 @@ impl StatusRecordStore {
     pub(super) fn replay(&self, record: &TopicRecord) {
         self.status_records.apply(record.key.as_deref(), record.value.as_deref());
         self.reviews.apply(record.key.as_deref(), record.value.as_deref());
+        self.retired.apply(record.key.as_deref(), record.value.as_deref());
     }
 
     /// Reads the status records of the whole topic, without changing the replayed ones.
@@ -58,6 +62,16 @@ impl StatusRecordStore {
         self.topic.write(records).await?;
 
         pending.confirm();
+        Ok(())
+    }
+
+    /// Appends the tombstones of retired records, and forgets those records.
+    pub async fn delete_retired(&self, tombstones: Vec<WriteRecord>) -> levada_bus::Result<()> {
+        self.topic.write(tombstones.clone()).await?;
+
+        for tombstone in &tombstones {
+            self.retired.apply(Some(&tombstone.key), None);
+        }
         Ok(())
     }
 

@@ -22,9 +22,8 @@ use levada_status::{
     repairs::{LogRepairs, OutdatedCopy},
     time::{CompletePeriods, CompleteTimes},
 };
-use levada_table_format::calls::ColumnEnds;
 use levada_table_sync::{
-    GoneTables, Renames, RowSchemas,
+    Renames,
     consistency::{Moment, NoMoment},
 };
 use serde::{Deserialize, Serialize};
@@ -62,17 +61,6 @@ pub struct Remains {
     /// Those of the `slots` that a removal has dropped from only some hosts, each with the reports on what it has left.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub partly_dropped: Vec<(Config, Vec<Diagnostic>)>,
-}
-
-/// States that a CDC source has found no row in the table of a topic, and has never written that topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EmptyTable {
-    /// The source's name.
-    pub source: String,
-    /// The topic, which usually does not exist.
-    pub topic: String,
-    /// Those of its first event.
-    pub schemas: RowSchemas,
 }
 
 /// States that a source with `preset=table` has sent rows of an input to a topic. It ends with that topic.
@@ -265,7 +253,8 @@ enum Lifetime {
     Subject,
 }
 
-/// Declares each kind of status record as `field: Value = "prefix of its keys", Lifetime;`. A prefix must never change.
+/// Declares each kind of status record as `field: Value = "prefix of its keys", Lifetime;`. A prefix must never change,
+/// and none of those in `retired_records.rs` may return.
 macro_rules! declare_status_records {
     ($($(#[$doc:meta])* $visibility:vis $field:ident: $value:ty = $prefix:literal, $lifetime:ident;)*) => {
         /// The replayed status records.
@@ -347,19 +336,8 @@ declare_status_records! {
     /// The tables of a CDC source whose offsets were removed, by topic, each with its `LogQuery::definition`. Like the
     /// files that sinks have written of them, this outlives the connector.
     pub former_tables: BTreeMap<String, Option<u64>> = "levada-former-tables-", Name;
-    /// The columns that current tables drop, by the topics of a CDC source.
-    pub former_columns: BTreeMap<String, Vec<String>> = "levada-former-columns-", Connector;
-    /// Where those columns end in their topics. Releases up to 0.5.0 have not stored it.
-    pub column_ends: ColumnEnds = "levada-column-ends-", Connector;
     /// The renamed columns, by the topics of a CDC source.
     pub renames: BTreeMap<String, Renames> = "levada-renames-", Connector;
-    /// The empty tables of CDC sources, under `TOPIC/SOURCE`.
-    pub empty_tables: EmptyTable = "levada-empty-table-", Subject;
-    /// The topics of those for which a sink is not waited for, because it has created their tables or has failed to. Only
-    /// a sink that creates empty tables has this status record.
-    pub handled_tables: BTreeSet<String> = "levada-handled-tables-", Connector;
-    /// The tables that a CDC source no longer captures.
-    pub gone_tables: GoneTables = "levada-gone-tables-", Connector;
     /// The moments that the catalog serves of each sink of current tables.
     pub moments: ServedMoments = "levada-moments-", Connector;
     /// The tables of CDC sources that the catalog lists, under `TOPIC/SINK`.

@@ -4,12 +4,8 @@ use super::status::TaskId;
 use crate::{cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TaskSignal};
-use levada_table_format::calls::ColumnEnds;
-use levada_table_sync::{GoneTables, ReportUnfilled, Review, RowSchemas, consistency::OtherMoments};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use levada_table_sync::{ReportUnfilled, Review, consistency::OtherMoments};
+use std::sync::Arc;
 
 /// What distinguishes the signals of a recreated topic from those of a restored one. Both have a new id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,36 +45,6 @@ pub trait TableKnowledge: Send + Sync {
     /// Which cuts cover the topics on a sink's cluster.
     fn cut_coverage(&self, _task: &TaskId) -> CutCoverage {
         CutCoverage::default()
-    }
-
-    /// The columns that the tables of CDC sources have lost, by topic.
-    fn former_columns(&self, _task: &TaskId) -> BTreeMap<String, Vec<String>> {
-        BTreeMap::new()
-    }
-
-    /// Where those columns end in their topics.
-    fn column_ends(&self, _task: &TaskId) -> ColumnEnds {
-        ColumnEnds::new()
-    }
-
-    /// The schemas of the tables in which CDC sources have found no row, by topic.
-    fn empty_tables(&self, _task: &TaskId) -> BTreeMap<String, RowSchemas> {
-        BTreeMap::new()
-    }
-
-    /// A number that changes with those tables, and with what any sink has [handled](Self::empty_tables_handled).
-    fn empty_tables_version(&self) -> u64 {
-        0
-    }
-
-    /// A sink has created the empty tables of these topics, or has failed to. `None` if it creates none.
-    fn empty_tables_handled<'a>(&'a self, _task: &'a TaskId, _topics: Option<BTreeSet<String>>) -> BoxFuture<'a, ()> {
-        Box::pin(std::future::ready(()))
-    }
-
-    /// The tables that CDC sources no longer capture.
-    fn gone_tables(&self, _task: &TaskId) -> GoneTables {
-        GoneTables::new()
     }
 
     /// The time before which a sink has no truncation of an unfinished refill from a topic.

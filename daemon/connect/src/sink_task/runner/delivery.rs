@@ -15,7 +15,7 @@ use crate::{
     },
     task::{MIN_OVERLAP, MIN_RETRY_DELAY, Stage, TARGET_CHECK, TaskFailure, TaskMetrics},
 };
-use levada_bus::PartitionRecords;
+use levada_bus::{LostRecords, PartitionRecords};
 use levada_connector_api::{ConnectorError, ErrorKind, Preset, TopicPartition, extension::Extension};
 use levada_env::Instant;
 use levada_table_format::calls::{CheckTable, CheckTarget};
@@ -151,15 +151,23 @@ impl Runner {
         Ok(())
     }
 
-    pub(super) fn fetched(&mut self, mut fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
-        let lost = [self.consumer.take_lost(), self.consumer.take_unrecoverable()].concat();
-        if let Some(refills) = &mut self.needs.refills {
-            refills.note(&lost);
-            for one in &mut fetched {
-                refills.withhold_ends(&one.partition, &mut one.records);
-            }
+    /// Reports the records that the consumer has skipped, whether or not later ones have arrived.
+    pub(super) fn report_lost(&mut self, lost: Vec<LostRecords>) {
+        if let Some(markers) = &mut self.needs.markers {
+            markers.note_lost(&lost);
         }
         unrecoverable::report(&self.shared, &self.spec.options, lost);
+    }
+
+    pub(super) fn fetched(&mut self, mut fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
+        let lost = [self.consumer.take_lost(), self.consumer.take_unrecoverable()].concat();
+        self.report_lost(lost);
+        if let Some(markers) = &mut self.needs.markers {
+            for one in &mut fetched {
+                markers.withhold_broken(&self.shared, one);
+            }
+        }
+
         self.pause_stopped_tables(&mut fetched);
         fetched.retain_mut(|one| self.old_records.admit(&self.shared, &self.spec.options, &mut *self.consumer, one));
         let gaps = self.spec.options.cut_topic.as_ref().map(|_| cuts::doubted_topics(&self.shared));

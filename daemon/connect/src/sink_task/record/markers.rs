@@ -1,0 +1,193 @@
+//! Builds a sink's records for the *markers* in a change log's topic: its announcements, and the end markers of its refills.
+//!
+//! A sink keeps a table's old rows from one marker to another, so no converter or transform may drop, alter or reject them.
+//! Each is an ordinary record of its batch, and so keeps its order with the rows through pauses, stops and seeks.
+
+use super::{
+    Place, SharedDeadLetters, Unconverted,
+    broken_refills::BrokenRefills,
+    give_up,
+    model_event::{self, ModelRow},
+    value_of,
+};
+use crate::{
+    sink_task::SinkTaskSpec,
+    task::{SharedTaskState, Stage},
+};
+use levada_bus::{ConsumedRecord, LostRecords, PartitionRecords};
+use levada_connector_api::{
+    ConnectorError, Headers, Preset, SinkRecord, SinkTask, TopicPartition, Value,
+    block::{RecordRef, SinkBlock},
+    extension::Extension,
+};
+use levada_converters::SchemaAndValue;
+use levada_table_format::records::{
+    RefillMark, TableAnnouncement, TakesAnnouncements, TakesRefillEnds, announced_schema, is_announcement,
+};
+use std::sync::Arc;
+
+/// The state of a task that gets end markers.
+pub(in crate::sink_task) struct Markers {
+    /// Whether it gets announcements too.
+    takes_announcements: bool,
+    broken_refills: BrokenRefills,
+}
+
+impl Markers {
+    /// Asks a started task. `None` if it takes no marker.
+    pub(super) fn wanted_by(task: &dyn SinkTask, preset: Option<Preset>) -> Option<Self> {
+        let ask = |name: &str, request: &[u8]| task.extension(name, request);
+
+        // A mirror's announcements pass its converters and transforms.
+        let takes_announcements =
+            preset != Some(Preset::Mirror) && matches!(TakesAnnouncements {}.call(ask), Ok(Some(true)));
+        if !takes_announcements && !matches!(TakesRefillEnds {}.call(ask), Ok(Some(true))) {
+            return None;
+        }
+
+        Some(Self { takes_announcements, broken_refills: BrokenRefills::default() })
+    }
+
+    /// Notes the records that the task will never get.
+    pub(in crate::sink_task) fn note_lost(&mut self, lost: &[LostRecords]) {
+        self.broken_refills.note(lost);
+    }
+
+    /// Removes the marks that would give readers a part of a table. The losses must have been reported.
+    pub(in crate::sink_task) fn withhold_broken(&mut self, shared: &SharedTaskState, fetched: &mut PartitionRecords) {
+        let PartitionRecords { partition, records, .. } = fetched;
+
+        let is_own = |topic: &String| topic.is_empty() || *topic == *partition.topic;
+        let is_settled =
+            || self.takes_announcements && !shared.runtime.knowledge.open_gaps(&shared.id).iter().any(is_own);
+        self.broken_refills.withhold(partition, records, is_settled);
+    }
+
+    /// The index of the first marker that the task takes.
+    pub(super) fn find(&self, records: &[ConsumedRecord]) -> Option<usize> {
+        records.iter().position(|record| {
+            record.value.is_none()
+                && (end_mark(record).is_some() || (self.takes_announcements && is_announcement(&record.headers)))
+        })
+    }
+}
+
+/// Whether a converted record is a marker, and not a row.
+pub(in crate::sink_task) fn is_marker(record: RecordRef<'_>) -> bool {
+    // A packed record always has a schema, so none is unpacked here.
+    record.value_schema().is_none() && announced_schema(&record.unpack().headers).is_some()
+}
+
+fn end_mark(record: &ConsumedRecord) -> Option<RefillMark> {
+    RefillMark::of_raw(&record.headers).filter(|mark| *mark != RefillMark::Begin)
+}
+
+/// As [`super::convert`], for one marker.
+pub(super) fn convert(
+    shared: &SharedTaskState,
+    spec: &mut SinkTaskSpec,
+    dead_letters: &SharedDeadLetters,
+    partition: &TopicPartition,
+    consumed: &ConsumedRecord,
+    out: &mut SinkBlock,
+) -> Result<bool, Unconverted> {
+    let blank = blank(partition, consumed);
+    if let Some(mark) = end_mark(consumed) {
+        out.push(routed(shared, spec, SinkRecord { headers: mark.headers(), ..blank }));
+        return Ok(true);
+    }
+
+    match TableAnnouncement::of_raw(&consumed.headers) {
+        None => {}
+        Some(Ok(announced)) => {
+            let Some(key) = key_of(shared, spec, partition, consumed) else { return Ok(false) };
+            let begins = RefillMark::of_raw(&consumed.headers).is_some();
+            out.extend(announcement(shared, spec, blank, announced, key, begins));
+        }
+        Some(Err(cause)) => {
+            let error = ConnectorError::data(format!("the announcement of the table is not valid: {cause}"));
+            let position = Place {
+                partition,
+                offset: consumed.offset,
+                timestamp: consumed.timestamp,
+                original: Some(consumed),
+                dead_letters,
+            };
+            give_up(shared, spec, Stage::HeaderConverter, spec.header_converter.class(), &position, error)?;
+        }
+    }
+    Ok(true)
+}
+
+/// A record that has only the place and the time of a marker.
+fn blank(partition: &TopicPartition, consumed: &ConsumedRecord) -> SinkRecord {
+    SinkRecord {
+        topic: Arc::clone(&partition.topic),
+        partition: partition.partition,
+        offset: consumed.offset,
+        key_schema: None,
+        key: Value::Null,
+        value_schema: None,
+        value: Value::Null,
+        timestamp: consumed.timestamp,
+        timestamp_type: consumed.timestamp_type,
+        headers: Headers::new(),
+        original_topic: None,
+    }
+}
+
+/// An announcement's own key, which has the schema of the events' keys. It is null if there is none that a built-in
+/// converter reads. Returns `None` if the task is asked to stop first.
+fn key_of(
+    shared: &SharedTaskState,
+    spec: &SinkTaskSpec,
+    partition: &TopicPartition,
+    consumed: &ConsumedRecord,
+) -> Option<SchemaAndValue> {
+    let converter = &*spec.key_converter;
+    if consumed.key.is_none() || converter.as_plugin().is_some() {
+        return Some(SchemaAndValue::default());
+    }
+
+    let serialized = (&*partition.topic, &*consumed.headers, consumed.key.clone());
+    Some(value_of(shared, spec, (Stage::KeyConverter, converter), serialized)?.unwrap_or_default())
+}
+
+/// The announcement in the terms of the sink's records. `None` if its transforms drop all events of the topic.
+fn announcement(
+    shared: &SharedTaskState,
+    spec: &mut SinkTaskSpec,
+    blank: SinkRecord,
+    announced: TableAnnouncement,
+    key: SchemaAndValue,
+    begins: bool,
+) -> Option<SinkRecord> {
+    let ModelRow { mut record, announced, is_routed } = {
+        let _call = shared.calling("transform");
+        let converters = [&*spec.key_converter, &*spec.value_converter];
+        model_event::convert(converters, &mut spec.transforms, blank.clone(), announced, key)?
+    };
+
+    if !is_routed {
+        let SinkRecord { topic, original_topic, .. } = routed(shared, spec, blank);
+        record = SinkRecord { topic, original_topic, ..record };
+    }
+
+    let mut headers = vec![announced.header()];
+    if begins {
+        headers.extend(RefillMark::Begin.headers().iter().cloned());
+    }
+    Some(SinkRecord { value_schema: None, value: Value::Null, headers: headers.into(), ..record })
+}
+
+/// Lets the transforms choose the topic of a record without a value.
+fn routed(shared: &SharedTaskState, spec: &mut SinkTaskSpec, mut marker: SinkRecord) -> SinkRecord {
+    for transform in &mut spec.transforms {
+        let _call = shared.calling("transform");
+        if let Ok(Some(transformed)) = transform.apply(marker.clone()) {
+            marker.topic = transformed.topic;
+            marker.original_topic = transformed.original_topic;
+        }
+    }
+    marker
+}
