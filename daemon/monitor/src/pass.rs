@@ -15,9 +15,9 @@ use crate::{
         HeldLog, Monitor, TrimmedLog, WorkerObservation,
         job::ScheduledJob,
         jobs::{
-            Advice, DeletedTopics, DiskWatch, FormerColumns, HealthLog, Holding, IdleTables, LateRuleRecords,
-            LocalPaths, PositionPoll, Profiling, Rotation, SharedHealth, SlotWatch, UnerasedCopies, UnfilledColumns,
-            VerificationSchedule,
+            Advice, DeletedTopics, DiskWatch, ForeignTables, HealthLog, Holding, LateRuleRecords, LocalPaths,
+            PositionPoll, Profiling, RenamedColumns, Retirement, Rotation, SharedHealth, SlotWatch, UnerasedCopies,
+            UnfilledColumns, VerificationSchedule,
         },
         pipeline_checks, serve_requests,
     },
@@ -106,15 +106,16 @@ fn worker_jobs() -> Vec<ScheduledJob> {
         ScheduledJob::new(PositionPoll),
         ScheduledJob::new(LocalPaths),
         ScheduledJob::new(UnerasedCopies),
+        ScheduledJob::new(ForeignTables),
         // Publish
         ScheduledJob::new(SharedHealth::default()),
         ScheduledJob::new(HealthLog::default()),
-        ScheduledJob::new(IdleTables::default()),
-        ScheduledJob::new(FormerColumns::default()),
+        ScheduledJob::new(RenamedColumns::default()),
         ScheduledJob::new(UnfilledColumns),
         ScheduledJob::new(LateRuleRecords::default()),
         // Act
         ScheduledJob::new(Rotation::default()),
+        ScheduledJob::new(Retirement),
     ]
 }
 

@@ -3,11 +3,11 @@
 //!
 //! | Folder | Its files | They wait for |
 //! |---|---|---|
-//! | [`observe`] | ask for positions, profiles, advice, slots and paths | servers, plugins and disks |
+//! | [`observe`] | ask for positions, profiles, tables, advice, slots and paths | servers, plugins and disks |
 //! | [`state`] | remember the responses | nothing |
 //! | [`decide`] | derive reports, facts and health from that state | nothing |
-//! | [`publish`] | write notes for other workers and for sinks, and the log | the status topic |
-//! | [`act`] | restart a connector with a new secret, and hold or trim records | config providers and the broker |
+//! | [`publish`] | write notes for other workers, and the log | the status topic |
+//! | [`act`] | restart a connector with a new secret, hold or trim records, and delete retired notes | config providers and the broker |
 //!
 //! [`verification`] and [`late_rules`] each keep all steps of one feature together.
 //!
@@ -36,15 +36,16 @@ mod verification;
 /// The jobs of this module, for the pass.
 pub(crate) mod jobs {
     pub(crate) use super::{
-        act::{holding::Holding, rotation::Rotation, trimming::DiskWatch},
+        act::{holding::Holding, retirement::Retirement, rotation::Rotation, trimming::DiskWatch},
         late_rules::LateRuleRecords,
         observe::{
-            advice::Advice, deleted_topics::DeletedTopics, local_paths::LocalPaths, profiling::Profiling,
-            sink_positions::PositionPoll, slot_watch::SlotWatch, unerased_copies::UnerasedCopies,
+            advice::Advice, deleted_topics::DeletedTopics, foreign_tables::ForeignTables, local_paths::LocalPaths,
+            profiling::Profiling, sink_positions::PositionPoll, slot_watch::SlotWatch, unerased_copies::UnerasedCopies,
         },
         publish::{
-            former_columns::FormerColumns, health_log::HealthLog, idle_tables::IdleTables, shared_health::SharedHealth,
-            unfilled_columns::UnfilledColumns,
+            health_log::HealthLog,
+            shared_health::SharedHealth,
+            unfilled_columns::{RenamedColumns, UnfilledColumns},
         },
         verification::VerificationSchedule,
     };
@@ -60,8 +61,7 @@ pub(crate) use observation::WorkerObservation;
 pub use observe::local_paths::scan_local_paths;
 pub(crate) use observe::pipeline_checks;
 pub(crate) use observe::sink_positions::sink_consumer;
-pub(crate) use publish::idle_tables;
-pub(crate) use state::{Ages, MAX_RUNS, Runs, SinkPositions};
+pub(crate) use state::{Ages, MAX_RUNS, Runs, SinkPositions, is_of};
 pub use state::{HeldLog, Monitor, Profiles, RecordHold};
 pub(crate) use verification::{INTERVAL_KEY, Services, deliver, reviews, serve_requests};
 pub use verification::{VerifyError, verify};

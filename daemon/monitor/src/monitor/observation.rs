@@ -57,9 +57,4 @@ impl WorkerObservation {
     pub(crate) fn facts(&self, name: &str) -> Arc<ConnectorFacts> {
         self.facts.get(name, (), || self.monitor.facts(name))
     }
-
-    /// Whether a sink keeps current tables.
-    pub(crate) fn has_current_tables(&self) -> bool {
-        self.profiles.iter().any(|profile| profile.declaration.rows.keeps_current_rows)
-    }
 }

@@ -37,8 +37,7 @@ fn spare_gone_tables(monitor: &Monitor, sink: &str, reports: &mut [Report]) {
 
     let mut gone = BTreeSet::new();
     for source in cdc_sources(monitor, &monitor.view().topics(sink)).iter().filter(|source| *source != sink) {
-        let tables = monitor.view().status_records.gone_tables.get(source).unwrap_or_default();
-        gone.extend(tables.into_iter().filter_map(|(topic, table)| Some([topic, table?.name])).flatten());
+        gone.extend(monitor.gone_tables.of(monitor, source).iter().cloned());
     }
 
     for report in reports {

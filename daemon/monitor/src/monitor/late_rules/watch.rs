@@ -1,18 +1,22 @@
-//! Adds the end offsets to the status records, and removes those of deleted topics.
+//! Adds the end offsets to the status records, and removes those of deleted topics and of topics without rows.
 
 use super::change::{examine_history, examine_relatives};
 use crate::{
     facts::Configuration,
     monitor::{job::Job, observation::WorkerObservation, state::Monitor},
 };
+use levada_bus::ConsumerOptions;
 use levada_connect::old_values::OldValues;
 use levada_connector_api::TopicPartition;
 use levada_env::{Instant, time::Duration};
+use levada_table_format::records::is_announcement;
 use std::collections::{BTreeMap, BTreeSet};
 
 const TICK: Duration = Duration::from_secs(1);
 /// The time between two searches for deleted topics, while no configuration changes.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
+/// A longer topic is taken to have rows, without being read.
+const MAX_ANNOUNCED_OFFSETS: i64 = 64;
 
 /// Keeps the status records of this worker's sources current.
 #[derive(Default)]
@@ -77,7 +81,12 @@ async fn update(monitor: &Monitor, prunes: bool) -> levada_bus::Result<()> {
         let updated = if !existing.contains(&topic) || !old.is_about(topic_id.as_deref()) {
             None
         } else if old.end_offsets.is_none() {
-            Some(OldValues { end_offsets: Some(end_offsets(monitor, &topic).await?), topic_id, ..old.clone() })
+            let end_offsets = end_offsets(monitor, &topic).await?;
+            if has_only_announced(monitor, &topic, &end_offsets).await {
+                None
+            } else {
+                Some(OldValues { end_offsets: Some(end_offsets), topic_id, ..old.clone() })
+            }
         } else {
             continue;
         };
@@ -88,6 +97,29 @@ async fn update(monitor: &Monitor, prunes: bool) -> levada_bus::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Whether a topic is known to have never had a value, like that of a table which has always been empty.
+async fn has_only_announced(monitor: &Monitor, topic: &str, end_offsets: &[i64]) -> bool {
+    let &[end_offset @ 1..=MAX_ANNOUNCED_OFFSETS] = end_offsets else { return false };
+    let partition = TopicPartition { topic: topic.into(), partition: 0 };
+
+    // Other consumers can read the values of an aborted transaction.
+    let consumer = ConsumerOptions { read_committed: false, ..ConsumerOptions::default() };
+
+    let mut offset = 0;
+    while offset < end_offset {
+        let Ok(fetched) = monitor.herder.bus.peek(&consumer, &partition, offset).await else { return false };
+
+        // Sinks may have the values of deleted records.
+        let is_trimmed = offset == 0 && fetched.records.first().is_none_or(|first| first.offset > 0);
+        let mut records = fetched.records.iter().filter(|record| record.offset < end_offset);
+        if is_trimmed || fetched.next_offset <= offset || records.any(|record| !is_announcement(&record.headers)) {
+            return false;
+        }
+        offset = fetched.next_offset;
+    }
+    true
 }
 
 async fn end_offsets(monitor: &Monitor, topic: &str) -> levada_bus::Result<Vec<i64>> {

@@ -3,6 +3,7 @@
 
 pub(super) mod advice;
 pub(super) mod deleted_topics;
+pub(super) mod foreign_tables;
 pub(super) mod local_paths;
 pub(crate) mod pipeline_checks;
 pub(super) mod profiling;

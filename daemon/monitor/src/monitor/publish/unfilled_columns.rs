@@ -1,15 +1,88 @@
 //! Reports the columns that a migration has renamed out of a sink's selection. They silently keep outdated values, and a
 //! verification no longer compares them.
 
-use crate::monitor::{job::Job, observation::WorkerObservation, state::Monitor};
+use crate::{
+    monitor::{job::Job, observation::WorkerObservation, state::Monitor},
+    pipeline::{Chain, Profile},
+};
 use levada_connect::kinds::UNFILLED_COLUMN;
 use levada_connector_api::Diagnostic;
 use levada_env::time::Duration;
-use levada_table_sync::{Renames, ReportUnfilled};
+use levada_table_sync::{Renames, ReportUnfilled, TableRecord};
 use levada_telemetry::secrets;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 const TICK: Duration = Duration::from_secs(1);
+/// The renames of one source share a status record (invariant 9).
+const MAX_RECORD_BYTES: usize = 512 << 10;
+
+/// Publishes the renamed columns of this worker's sources.
+#[derive(Default)]
+pub(crate) struct RenamedColumns {
+    sources: BTreeMap<String, Routed>,
+}
+
+/// A source's renames. They are routed again only once its tables or its profile have changed.
+struct Routed {
+    profile: Arc<Profile>,
+    tables_version: u64,
+    renames: SourceRenames,
+}
+
+impl Job for RenamedColumns {
+    fn has_work(&self, seen: &WorkerObservation) -> bool {
+        !seen.own_sources.is_empty() || !self.sources.is_empty()
+    }
+
+    async fn run(&mut self, seen: &WorkerObservation) {
+        let monitor = &*seen.monitor;
+        let status_records = &monitor.view().status_records;
+        let tables = &monitor.herder.offset_store.tables;
+        let mut earlier = std::mem::take(&mut self.sources);
+
+        // A source may move to another worker while the status record of an earlier one is written.
+        for source in seen.own_sources.iter().filter(|name| tables.is_loaded(name)) {
+            let Some(profile) = monitor.profiles.get(source) else { continue };
+            let tables_version = tables.version(source);
+
+            let routed = match earlier.remove(source) {
+                Some(known) if known.tables_version == tables_version && Arc::ptr_eq(&known.profile, &profile) => known,
+                _ => {
+                    let migrated = tables.select(source, |record| record.migrated.is_some());
+                    Routed { renames: renames_by_topic(&migrated, &Chain::of(&profile)), profile, tables_version }
+                }
+            };
+
+            let status_record = (!routed.renames.is_empty()).then(|| routed.renames.clone());
+            status_records.share(&status_records.renames, source, status_record).await;
+            self.sources.insert(source.clone(), routed);
+        }
+    }
+
+    fn pause(&self, _: Duration) -> Duration {
+        TICK
+    }
+}
+
+/// The renames of a source's tables, by their topics after its transforms.
+fn renames_by_topic(records: &[TableRecord], chain: &Chain) -> SourceRenames {
+    let mut topics = SourceRenames::new();
+    let mut bytes = 0;
+
+    for record in records {
+        let Some(history) = record.migrated.as_ref().filter(|history| !history.renames.is_empty()) else { continue };
+
+        // Most transforms whose route is unknown keep the topic.
+        let topic = chain.route(&record.topic).unwrap_or_else(|| record.topic.clone());
+        let names = history.renames.keys().chain(history.renames.values()).chain([&topic]);
+        bytes += names.map(|name| name.len() + 4).sum::<usize>();
+
+        if bytes <= MAX_RECORD_BYTES {
+            topics.entry(topic).or_default().extend(history.renames.clone());
+        }
+    }
+    topics
+}
 
 /// Compares the columns that this worker's sinks leave unfilled with the renames that the sources' workers have published.
 ///

@@ -1,18 +1,7 @@
 //! Keeps what was derived from all tables of a connector, until its inputs change. Pure.
 
-use levada_connector_api::Config;
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, sync::Arc};
-
-/// What the facts about a source's tables are derived from.
-#[derive(PartialEq)]
-pub(crate) struct TableInputs {
-    /// Its configuration decides which tables count.
-    pub stored: Config,
-    pub is_declared: bool,
-    pub tables_version: u64,
-    pub topics_version: u64,
-}
 
 /// One value for each name, with the versions `K` of its inputs.
 pub(crate) struct Memo<K, V>(Mutex<BTreeMap<String, (K, Arc<V>)>>);

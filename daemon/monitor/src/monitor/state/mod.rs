@@ -5,6 +5,7 @@
 
 mod ages;
 mod copies;
+mod gone_tables;
 mod holds;
 mod memo;
 mod monitor;
@@ -14,8 +15,9 @@ mod runs;
 
 pub(crate) use ages::Ages;
 pub(super) use copies::{has_further_log_reports, log_reports};
+pub(crate) use gone_tables::is_of;
 pub use holds::{HeldLog, RecordHold};
-pub(super) use memo::{Memo, TableInputs};
+pub(super) use memo::Memo;
 pub(crate) use monitor::MAX_RUNS;
 pub use monitor::Monitor;
 pub(crate) use positions::SinkPositions;

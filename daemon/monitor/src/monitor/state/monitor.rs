@@ -2,8 +2,9 @@
 
 use super::{
     copies::Copies,
+    gone_tables::GoneTables,
     holds::Holds,
-    memo::{Memo, TableInputs},
+    memo::Memo,
     positions::{Positions, SinkPositions},
     profiles::Profiles,
     runs::Runs,
@@ -36,8 +37,7 @@ pub struct Monitor {
     pub(crate) notes: Notes,
     pub(crate) positions: Arc<Positions>,
     pub(crate) copies: Copies,
-    /// The empty tables that a sink has yet to create, by source and sink, with the version of what it has handled.
-    pub(crate) uncreated_topics: Memo<(TableInputs, u64), BTreeSet<String>>,
+    pub(crate) gone_tables: GoneTables,
     /// The sinks that may read each source's tables, with the versions of the topology, its topics and its tables.
     pub(crate) readers: Memo<[u64; 3], BTreeSet<String>>,
     /// The topics that each connector has used, with their version.
@@ -69,7 +69,7 @@ impl Monitor {
             notes: Notes::default(),
             positions,
             copies: Copies::default(),
-            uncreated_topics: Memo::default(),
+            gone_tables: GoneTables::default(),
             readers: Memo::default(),
             used_topics: Memo::default(),
             applications: RwLock::default(),
@@ -97,6 +97,7 @@ impl Monitor {
     pub(crate) fn forget(&self, name: &str) {
         self.profiles.refresh(name);
         self.readers.retain(|source| self.view().contains(source));
+        self.gone_tables.forget(name);
         self.used_topics.retain(|name| self.view().contains(name));
 
         let latest = self.verifications.lock().remove(name);
@@ -141,7 +142,7 @@ impl Monitor {
         self.used_topics.get(name, view.topics_version(), || view.topics(name).into_iter().collect())
     }
 
-    /// The sources with a preset whose tables this sink reads. An empty table has no topic yet.
+    /// The sources with a preset whose tables this sink reads. A table may have no topic yet.
     pub fn sources_with_freshness(&self, sink: &str) -> Vec<String> {
         let read = self.positions(sink).map(|positions| positions.existing_topics(&[])).unwrap_or_default();
 
