@@ -11,24 +11,6 @@ use levada_transforms::aliases;
 /// The alias of the transform that `preset=changes` gives a sink.
 const PRESET_ALIAS: &str = "changes";
 
-/// The simple names of the built-in transforms that neither add nor rename a field.
-const KEEP_NAMES: &[&str] = &[
-    "Cast",
-    "CelFilter",
-    "DropHeaders",
-    "Filter",
-    "FilterByFieldValue",
-    "Hash",
-    "HeaderFrom",
-    "InsertHeader",
-    "MaskField",
-    "RegexRouter",
-    "SetSchemaMetadata",
-    "TimestampConverter",
-    "TimezoneConverter",
-    "TombstoneHandler",
-];
-
 /// Whether a setting only gives the tables without a key their old rows, as the preset does. A remedy for one such table
 /// sets it, which must not affect the others.
 pub(super) fn adds_old_rows(key: &str, value: &str) -> bool {
@@ -40,8 +22,6 @@ pub(crate) struct Chain {
     routers: Routers,
     /// Whether the records are those that the connector's preset alone would give.
     pub(crate) keeps_records: bool,
-    /// Whether no field is added or renamed.
-    pub(crate) keeps_names: bool,
     /// Whether the transform of `preset=table` identifies the rows of a sink.
     pub(crate) adds_row_keys: bool,
 }
@@ -65,15 +45,7 @@ impl Chain {
 
         let routers = Routers::of(stored, &[REGEX_ROUTER], &connector.transforms);
         let keeps_records = keeps_preset && routers.count() == own.len();
-
-        // A plugin may have the simple name of a built-in transform. It counts as consuming events.
-        let keeps_names = connector.transforms.iter().all(|link| !link.consumes_events)
-            && own.iter().all(|alias| {
-                let class = stored.get(&format!("transforms.{alias}.type"));
-                let name = class.and_then(|class| class.trim().rsplit('.').next()?.split('$').next());
-                name.is_some_and(|name| KEEP_NAMES.contains(&name))
-            });
-        Self { routers, keeps_records, keeps_names, adds_row_keys }
+        Self { routers, keeps_records, adds_row_keys }
     }
 
     /// The name that all records of a topic have after the transforms, if that is known.

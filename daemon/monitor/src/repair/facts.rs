@@ -3,7 +3,7 @@
 use super::{applications, host::RepairHost};
 use crate::{
     facts::{Configuration, ConnectorFacts, RunState},
-    monitor::{INTERVAL_KEY, idle_tables},
+    monitor::INTERVAL_KEY,
     pipeline::Profile,
 };
 use levada_connect::{guesses, herder::HerderError, preset, sink_task::SinkTaskOptions};
@@ -63,9 +63,6 @@ impl Sinks {
         let of_source = |(sink, own): &(Sink, Option<Arc<Profile>>)| {
             let mut sink = Sink { role: role(own.as_deref(), profile.as_deref()), ..sink.clone() };
             sink.connector.reviews = host.view().status_records.reviews.of(&sink.connector.name, name);
-            if let Some(source) = &profile {
-                sink.uncreated_topics = idle_tables::uncreated_topics(&host.monitor, source, &sink.connector.name);
-            }
             sink
         };
         let sinks = self.described.iter().map(of_source).collect();

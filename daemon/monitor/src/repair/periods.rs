@@ -1,7 +1,7 @@
 //! Records when each table of a source's change logs is complete, and stores that for its next owner (invariant 25).
 
 use super::host::RepairHost;
-use crate::{control::LostFiles, monitor::idle_tables::is_of, pipeline::Chain};
+use crate::{control::LostFiles, monitor::is_of, pipeline::Chain};
 use levada_env::{Clock, RealClock, time::Duration};
 use levada_reconciler::CopyFreshness;
 use levada_status::time::{CompletePeriods, Sighting, TablePeriods};
