@@ -56,10 +56,9 @@ pub(super) fn mark(
     }
 }
 
-/// Stores the gap of a sink that begins at `offset` without a row, as when retention has left only an announcement or a
-/// transaction's marker. The sink would notice it only with the table's next change, and look complete until then
-/// (invariant 11).
-pub(super) fn report_without_row(shared: &SharedTaskState, topic: &str, offset: i64) {
+/// Stores the gap of a sink that begins at `offset` without a record, as when retention has left only a transaction's
+/// marker. The sink would notice it only with the table's next change, and look complete until then (invariant 11).
+pub(super) fn report_without_record(shared: &SharedTaskState, topic: &str, offset: i64) {
     let text = format!("it may lack rows, because topic {topic} had lost its first records when the sink began");
     let gap = Diagnostic::degraded(text).with_kind(DiagnosticKind::INCOMPLETE_FILES).with_topic(topic).observed("");
 

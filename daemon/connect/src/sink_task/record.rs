@@ -35,8 +35,6 @@ use packed::Packer;
 use parking_lot::Mutex;
 use std::{ops::ControlFlow, sync::Arc};
 
-pub(super) use markers::is_marker;
-
 /// The dead letter queue, shared with the task's context.
 pub(super) type SharedDeadLetters = Arc<Mutex<Option<DeadLetters>>>;
 

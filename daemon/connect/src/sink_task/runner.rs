@@ -14,7 +14,7 @@ use super::{
     merging::Collected,
     offsets::Offsets,
     put_limit::PutLimit,
-    record::{Needs, SharedDeadLetters, is_marker},
+    record::{Needs, SharedDeadLetters},
     resend,
     skipped_rows::SkippedRows,
     spare_partitions::SparePartitions,
@@ -448,14 +448,13 @@ impl Runner {
                 continue;
             }
 
-            let mut records = batch.records.records().filter(|record| {
+            let first = batch.records.records().find(|record| {
                 record.partition() == partition.partition && *record.original_topic() == partition.topic
             });
-            let first_offset = records.clone().next().map_or(*next, |record| record.offset());
+            let first_offset = first.map_or(*next, |record| record.offset());
             begun |= self.offsets.begin(partition, first_offset);
-
-            if self.offsets.is_trimmed(partition) && records.all(is_marker) {
-                late_start::report_without_row(&self.shared, &partition.topic, *next);
+            if first.is_none() && self.offsets.is_trimmed(partition) {
+                late_start::report_without_record(&self.shared, &partition.topic, first_offset);
             }
         }
         if !begun {

@@ -16,13 +16,12 @@ use crate::{
 };
 use levada_bus::{ConsumedRecord, LostRecords, PartitionRecords};
 use levada_connector_api::{
-    ConnectorError, Headers, Preset, SinkRecord, SinkTask, TopicPartition, Value,
-    block::{RecordRef, SinkBlock},
+    ConnectorError, Headers, Preset, SinkRecord, SinkTask, TopicPartition, Value, block::SinkBlock,
     extension::Extension,
 };
 use levada_converters::SchemaAndValue;
 use levada_table_format::records::{
-    RefillMark, TableAnnouncement, TakesAnnouncements, TakesRefillEnds, announced_schema, is_announcement,
+    RefillMark, TableAnnouncement, TakesAnnouncements, TakesRefillEnds, is_announcement,
 };
 use std::sync::Arc;
 
@@ -70,12 +69,6 @@ impl Markers {
                 && (end_mark(record).is_some() || (self.takes_announcements && is_announcement(&record.headers)))
         })
     }
-}
-
-/// Whether a converted record is a marker, and not a row.
-pub(in crate::sink_task) fn is_marker(record: RecordRef<'_>) -> bool {
-    // A packed record always has a schema, so none is unpacked here.
-    record.value_schema().is_none() && announced_schema(&record.unpack().headers).is_some()
 }
 
 fn end_mark(record: &ConsumedRecord) -> Option<RefillMark> {
