@@ -2,7 +2,6 @@
 //!
 //! A sink may run in a library or in another process, so the name and the members of a call must never change.
 
-mod column_ends;
 mod endpoint_fault;
 mod failure;
 mod marking;
@@ -11,7 +10,6 @@ mod stops;
 mod stored_offsets;
 mod target_check;
 
-pub use column_ends::{ColumnEnd, ColumnEnds, ReadColumnEnds};
 pub use endpoint_fault::EndpointFault;
 pub use failure::{FailureClass, TableFailure, TableId};
 pub use marking::{Marking, ReadMarking};
