@@ -1,14 +1,17 @@
-//! Finds a key that no row of a table has, for the end marker of its refill. Pure.
+//! Finds a key that no row of a table has, for its end markers and announcements. Pure.
 //!
 //! A consumer may take any record without a value for a delete. Debezium's JDBC sink does, and fails if it has no key.
 //! With an absent key, the marker is an ordinary tombstone that deletes nothing.
 //!
 //! One field of the key *decides*: it gets one of a few *candidates*. A refill sends every row, so a candidate is absent
 //! if no record since its beginning has had it. The other fields only need valid values.
+//!
+//! Outside a refill, nothing shows which keys the table has. Such a record gets an *improbable* key, in which each field has a
+//! value that no sequence, clock or convention produces.
 
 use crate::logical::missing;
 use levada_connector_api::{
-    Bytes, Schema, SchemaType, Str, Value,
+    Bytes, Field, Schema, SchemaType, Str, Value,
     packed::{Part, PolledRecord},
 };
 use serde::{Deserialize, Serialize};
@@ -23,6 +26,10 @@ const UUID: &str = "io.debezium.data.Uuid";
 
 /// These are valid as text and as UUIDs, and no collation makes them equal to other likely values.
 const TEXTS: [&str; 2] = ["00000000-0000-0000-0000-000000000000", "99999999-9999-9999-9999-999999999999"];
+
+/// A random UUID, as text and as bytes.
+const IMPROBABLE_TEXT: &str = "e7c1a90d-52b8-4f36-9d47-0b6f83a5c21e";
+const IMPROBABLE_BYTES: [u8; 16] = 0xe7c1_a90d_52b8_4f36_9d47_0b6f_83a5_c21e_u128.to_be_bytes();
 
 /// The positions of the candidates that rows have had, by topic. It is a stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +106,40 @@ fn candidates(field: &Schema) -> Option<[Value; 2]> {
     })
 }
 
+/// A key that a table is very unlikely to have. `None` if no field has such a value, because a record without a key
+/// deletes no row.
+pub(crate) fn improbable_key(key: &Arc<Schema>) -> Option<Value> {
+    let values: Vec<_> = key.fields.iter().map(|field| improbable_value(&field.schema)).collect();
+    if values.iter().all(Option::is_none) {
+        return None;
+    }
+
+    let or_valid = |(value, field): (Option<Value>, &Field)| value.unwrap_or_else(|| valid_value(&field.schema));
+    Some(Value::structure(Arc::clone(key), values.into_iter().zip(&key.fields).map(or_valid).collect()))
+}
+
+/// The numbers are negative, and near the end of their range, but not at it, where sentinel rows are.
+fn improbable_value(field: &Schema) -> Option<Value> {
+    Some(match (field.kind, field.name.as_deref()) {
+        (SchemaType::Int8, None) => Value::Int8(-113),
+        (SchemaType::Int16, None) => Value::Int16(-32_609),
+        (SchemaType::Int32, None) => Value::Int32(-2_146_931_873),
+        (SchemaType::Int64, None) => Value::Int64(-9_107_466_530_281_947_361),
+        // A day of the year 1011, which every database accepts.
+        (SchemaType::Int32, Some(name)) if name.ends_with(".Date") => Value::Int32(-350_003),
+        // An odd instant in the first weeks of 1970, whatever the unit is.
+        (SchemaType::Int64, Some(name)) if name.ends_with("Timestamp") => Value::Int64(1_907_383_000),
+        (SchemaType::String, None | Some(UUID)) => Value::String(Str::from_static(IMPROBABLE_TEXT)),
+        (SchemaType::Bytes, None) => Value::Bytes(Bytes::from_static(&IMPROBABLE_BYTES)),
+        (SchemaType::Bytes, Some(DECIMAL)) => {
+            let precision = field.parameters.get("connect.decimal.precision").and_then(|digits| digits.parse().ok());
+            let unscaled = 3 - 10_i64.pow(precision.unwrap_or(9_u32).clamp(1, 18));
+            Value::Bytes(Bytes::copy_from_slice(&unscaled.to_be_bytes()))
+        }
+        _ => return None,
+    })
+}
+
 /// A value that a target's column of this type accepts.
 fn valid_value(field: &Schema) -> Value {
     if let Some([first, _]) = candidates(field) {
@@ -164,5 +205,17 @@ mod tests {
         let expected = ["1970-01-01T00:00:00Z", "open", TEXTS[0]].map(Value::string);
         assert_eq!(values(UsedKeys::default().absent("t", &key)), Some(expected.to_vec()));
         assert_eq!(UsedKeys::default().absent("t", &key_of(vec![time()])), None);
+    }
+
+    #[test]
+    fn an_improbable_key_needs_one_field_with_such_a_value() {
+        let field = |kind| Arc::new(Schema::new(kind));
+        let flag = Arc::new(Schema::structure([("flag", field(SchemaType::Boolean))]));
+        assert_eq!(improbable_key(&flag), None);
+
+        let pair =
+            Arc::new(Schema::structure([("flag", field(SchemaType::Boolean)), ("id", field(SchemaType::Int32))]));
+        let values = vec![Value::Boolean(false), Value::Int32(-2_146_931_873)];
+        assert_eq!(improbable_key(&pair), Some(Value::structure(pair, values)));
     }
 }

@@ -58,7 +58,7 @@ pub fn declare(config: &Config, namespace: &str) -> Declaration {
     declared.rows.skips_truncations = events.skipped.iter().any(|operation| operation == "t");
     declared.rows.truncates_before_snapshot =
         !declared.rows.skips_truncations && is("snapshot.new.tables", "reload") && !Preset::Mirror.is_selected(config);
-    declared.rows.marks_refills = declared.rows.truncates_before_snapshot && crate::refills::marks_refills(config);
+    declared.rows.marks_refills = declared.rows.truncates_before_snapshot && Preset::Changes.is_selected(config);
     declared.rows.snapshots_after_gap = is("snapshot.mode", "when_needed") || is("snapshot.mode", "always");
 
     if events.skipped.iter().any(|operation| operation != "none") {

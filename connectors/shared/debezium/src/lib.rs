@@ -4,6 +4,7 @@
 //! the worker also need, such as table histories and the mirror format, is in `levada-table-sync`.
 
 mod absent_key;
+pub mod announcements;
 pub mod config;
 pub mod declaration;
 pub mod envelope;

@@ -3,6 +3,7 @@
 use crate::pattern::{Patterns, check_patterns};
 use levada_connector_api::{Config, Str, Value, config::KeyError};
 use levada_java_compat::regex::split_list;
+use levada_table_format::records::MaskKind;
 use ring::digest;
 use std::borrow::Cow;
 
@@ -180,6 +181,15 @@ impl Mask {
         match self {
             Self::Truncate(max) => ("truncateLength", max.to_string()),
             _ => ("masked", "true".to_owned()),
+        }
+    }
+
+    /// Its kind, as an announcement names it.
+    pub fn kind(&self) -> MaskKind {
+        match self {
+            Self::Fixed(_) | Self::Null => MaskKind::Constant,
+            Self::Truncate(_) => MaskKind::Truncation,
+            Self::Hash { .. } => MaskKind::Hash,
         }
     }
 

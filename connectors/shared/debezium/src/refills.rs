@@ -2,29 +2,13 @@
 //! marker is committed together with the end of its read, and none is forgotten in a crash. Pure.
 
 use crate::absent_key::UsedKeys;
-use levada_connector_api::{Config, Header, Preset, Schema, SourceRecord, Value, packed::PolledRecord};
+use levada_connector_api::{Header, Schema, SourceRecord, Value, packed::PolledRecord};
 use levada_table_format::records::{DeleteLimit, RefillMark};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The member of an offset that has the [`Refills`].
 pub const REFILLS: &str = "levada_refills";
-
-/// The transforms that treat a truncation and an end marker alike, and leave their marks.
-const MARK_PRESERVING: [&str; 2] = ["InsertHeader", "RegexRouter"];
-
-/// Whether a source marks its refills. Most transforms could send a truncation to its topic, and drop the end marker or
-/// send it elsewhere. Its consumers would then wait for ever.
-pub fn marks_refills(config: &Config) -> bool {
-    let setting = |alias: &str, key: &str| config.get(&format!("transforms.{alias}.{key}")).map(|value| value.trim());
-    let preserves_marks = |alias: &str| {
-        setting(alias, "type").is_some_and(|class| MARK_PRESERVING.iter().any(|name| class.ends_with(name)))
-            && setting(alias, "predicate").is_none_or(str::is_empty)
-    };
-
-    let aliases = config.get("transforms").into_iter().flat_map(|list| list.split(',')).map(str::trim);
-    Preset::Changes.is_selected(config) && aliases.filter(|alias| !alias.is_empty()).all(preserves_marks)
-}
 
 /// Tables are identified by their qualified names. It is a stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,6 +105,11 @@ impl Refills {
         self.open.retain(|table, _| is_captured(table));
     }
 
+    /// Whether the consumers of a table wait for an end marker.
+    pub fn is_open(&self, table: &str) -> bool {
+        self.open.contains_key(table)
+    }
+
     /// The tables whose consumers wait for an end marker.
     pub fn open(&self) -> impl Iterator<Item = &String> {
         self.open.keys()
@@ -185,20 +174,5 @@ mod tests {
 
         refills.observe(&[]);
         assert_eq!(refills.to_json(), None);
-    }
-
-    #[test]
-    fn only_routers_and_added_headers_are_sure_to_pass_the_end_marker() {
-        let marks = |more: &[(&str, &str)]| {
-            let keys = [("preset", "changes"), ("transforms.a.type", "RegexRouter"), ("transforms.b.type", "Filter")];
-            marks_refills(&keys.iter().chain(more).map(|(key, value)| ((*key).into(), (*value).into())).collect())
-        };
-
-        assert!(marks(&[]));
-        assert!(marks(&[("transforms", "a")]));
-        assert!(!marks(&[("transforms", "a, b")]));
-        assert!(marks(&[("transforms", "a, b"), ("transforms.b.type", "InsertHeader")]));
-        assert!(!marks(&[("transforms", "a"), ("transforms.a.predicate", "p")]));
-        assert!(!marks(&[("preset", "mirror")]));
     }
 }

@@ -59,7 +59,7 @@ pub use stream::{
 };
 pub use table::{
     identity::{Column, ColumnId, ColumnRules, LogDetails, Table},
-    idle_tables::{Contents, CreateEmptyTables, Examination, GoneTable, GoneTables, ReadGoneTables, RowSchemas},
+    outline::{Outline, OutlineColumn},
     partitions::{NewFiles, ProbedFiles},
     renames::{Renames, ReportUnfilled, Unfilled},
     revision::Revision,

@@ -225,7 +225,7 @@ impl KeyGuard {
         let own = partition(prefix);
         let has_position = offsets.iter().any(|(stored, offset)| *stored == own && !offset.is_empty());
         self.is_takeover = has_position && records.is_empty() && self.sent.is_empty();
-        self.earlier = records.into_iter().filter(|record| record.empty.is_none()).map(|record| record.table).collect();
+        self.earlier = records.into_iter().filter(|record| !record.is_unwritten).map(|record| record.table).collect();
 
         // The histories and the tables are bounded, so the entries are too (invariant 9).
         let is_forgotten =

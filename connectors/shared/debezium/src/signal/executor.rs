@@ -13,7 +13,7 @@ use crate::{
 use levada_connector_api::{Diagnostic, TaskSignal};
 use levada_table_format::records::DeleteLimit;
 use levada_table_sync::{
-    LogRepair, RestoreSuspicion, Resumption,
+    LogRepair, RepairEnd, RestoreSuspicion, Resumption,
     source::{Copies, Resync as CopyResync},
 };
 use std::collections::{BTreeMap, VecDeque};
@@ -56,6 +56,8 @@ pub enum SignalEffect {
     Scan(u64),
     /// Add a suspicion to a table's history, or withdraw it.
     SuspectRestore(RestoreSuspicion),
+    /// Pass this to the source's `Announcer`.
+    EndRepair(RepairEnd),
     /// Write to the log.
     Inform(String),
     /// Add to the task's warnings.
@@ -173,6 +175,7 @@ impl SignalExecutor {
             Signal::Repair(repair) => SignalEffect::Repair(id, repair),
             Signal::Scan(position) => SignalEffect::Scan(position),
             Signal::SuspectRestore(suspicion) => SignalEffect::SuspectRestore(suspicion),
+            Signal::EndRepair(end) => SignalEffect::EndRepair(end),
             Signal::Log(text) => SignalEffect::Inform(format!("signal: {text}")),
         })
     }

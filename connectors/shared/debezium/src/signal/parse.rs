@@ -1,6 +1,6 @@
 //! Parses signals, such as the rows of the signal table.
 
-use levada_table_sync::{LogRepair, RestoreSuspicion, SuspicionKind, target::Confirmation};
+use levada_table_sync::{LogRepair, RepairEnd, RestoreSuspicion, SuspicionKind, target::Confirmation};
 use serde_json::{Value, json};
 
 /// The maximum number of tables that may wait to be read.
@@ -170,6 +170,8 @@ pub enum Signal {
     Scan(u64),
     /// Record that a table's copies may have the only good rows, or that they are equal again.
     SuspectRestore(RestoreSuspicion),
+    /// Write the end marker of a table whose repair has ended.
+    EndRepair(RepairEnd),
 }
 
 impl Signal {
@@ -207,6 +209,7 @@ impl Signal {
                     "a blocking snapshot ends by itself; only incremental ones are paused or stopped".to_owned()
                 );
             }
+            RepairEnd::SIGNAL_TYPE => Self::EndRepair(RepairEnd::of(&data).ok_or("it needs a table and a revision")?),
             "levada-scan" => Self::Scan(data.get("position").and_then(Value::as_u64).unwrap_or(0)),
             "stop-snapshot" => Self::Stop(names(&data)),
             "repair" => Self::Repair(Repair::parse(&data).ok_or("it needs a data-collection and a list of keys")?),

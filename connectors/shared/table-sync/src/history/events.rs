@@ -81,7 +81,6 @@ impl History {
     pub(super) fn compare_events(&mut self, table: &Table, resyncs_new: bool, types: TypeRules) -> Vec<Change> {
         let before = self.identity.as_ref();
         let mismatch = self.written.compare(before, table, types);
-        self.written.added.follow(before, table, &self.announced);
 
         let is_resynced = resyncs_new && before.is_none_or(|before| before.id != table.id);
 

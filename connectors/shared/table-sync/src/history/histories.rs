@@ -1,6 +1,10 @@
 //! Compares each scan with the histories of a source's tables, and records what has changed.
 
-use super::{Continuity, History, Scan, stored::MAX_NAMES};
+use super::{
+    Continuity, History, Scan,
+    announcement_rules::{is_redescribed, is_scan_fault},
+    stored::MAX_NAMES,
+};
 use crate::{
     change::{
         Certainty::{Likely, Notice, Possible},
@@ -45,7 +49,9 @@ pub struct Histories {
     pub(super) is_change_log: bool,
     /// See [`Self::archiving`].
     archives: bool,
-    types: TypeRules,
+    /// See [`Self::announcing`].
+    announces: bool,
+    pub(super) types: TypeRules,
     /// See [`Self::note_divergence`].
     has_diverged: bool,
     /// See [`Self::note_recoveries`].
@@ -54,8 +60,11 @@ pub struct Histories {
     recent: BTreeMap<String, BTreeSet<String>>,
     /// How the events of a change log's new tables were written, until their first scan.
     unscanned: BTreeMap<String, Written>,
-    /// When each table may be examined for rows again, unless it is migrated first.
-    pub(super) examine_at_ms: BTreeMap<String, i64>,
+    /// The numbers of the last scan that has begun, and of the last one that was observed.
+    pub(super) begun_scan: u64,
+    pub(super) observed_scan: u64,
+    /// See [`Self::findings_version`].
+    pub(super) findings_version: u64,
 }
 
 impl Histories {
@@ -74,6 +83,11 @@ impl Histories {
     /// With `archives`, the consumers keep the rows of a dropped or detached partition, so that is no change.
     pub fn archiving(self, archives: bool) -> Self {
         Self { archives, ..self }
+    }
+
+    /// With `announces`, each history counts the [findings](History::findings) that its topic has to be told.
+    pub fn announcing(self, announces: bool) -> Self {
+        Self { announces, ..self }
     }
 
     /// Takes the rules of the source's database.
@@ -145,9 +159,6 @@ impl Histories {
             // A source that does not stream never scans, and a new table can have rows before its first scan.
             self.tables.entry(name.to_owned()).or_default();
         }
-        if matches!(event, StreamEvent::Written(_)) {
-            self.note_events(name, now_ms);
-        }
         if let StreamEvent::Written(facts) = &event
             && self.is_change_log
             && !self.contains(name)
@@ -159,6 +170,7 @@ impl Histories {
         let Some(history) = self.tables.get_mut(name).filter(|history| !history.is_gone || is_unsendable) else {
             return matches!(event, StreamEvent::Written(_));
         };
+        let had_archive = history.has_archive;
         let has_key = history.has_key();
         let log_repair = self.is_change_log.then_some(if has_key { LogRepair::Compare } else { LogRepair::Resync });
         let is_announcement = match event {
@@ -246,12 +258,18 @@ impl Histories {
                 false
             }
         };
+
+        if self.announces && history.has_archive != had_archive {
+            history.findings.add(false);
+            self.findings_version += 1;
+        }
         self.unstored.insert(name.to_owned());
         is_announcement
     }
 
     /// Must be called before the catalog is read for a scan.
     pub fn begin_scan(&mut self) {
+        self.begun_scan += 1;
         self.recent.clear();
 
         let known = self.tables.values_mut().map(|history| &mut history.written);
@@ -335,6 +353,7 @@ impl Histories {
             if history.is_republished_as(table) && !changes.iter().any(reports_loss) {
                 changes.push(Change::new(Notice, ChangeSubject::Unpublished, LOST_HISTORY));
             }
+            let is_fault = known.is_some_and(|known| is_scan_fault(known, table, &changes));
             for change in changes {
                 history.add(change, now_ms);
             }
@@ -348,6 +367,15 @@ impl Histories {
             history.adopt(topic.clone(), table.clone(), now_ms);
             let recent = self.recent.get(name).into_iter().flatten();
             history.announced.extend(recent.filter(|column| !table.has_column_named(column)).cloned());
+
+            let has_other_description = |known: &History| {
+                is_redescribed(known, topic, table)
+                    || known.has_archive != history.has_archive
+                    || known.former != history.former
+            };
+            if self.announces && (is_fault || known.is_none_or(has_other_description)) {
+                history.findings.add(is_fault);
+            }
             updated.push((name.clone(), history));
         }
         for (name, known) in self.tables.iter().filter(|(name, _)| !scan.tables.contains_key(*name)) {
@@ -371,14 +399,17 @@ impl Histories {
             if scan.continuity == Continuity::Gap && !known.is_gone {
                 history.earlier_doubts.last = history.revision();
             }
+            if self.announces && !known.is_gone {
+                history.findings.add(false);
+                history.findings.former_id = id;
+            }
             updated.push((name.clone(), history));
         }
         self.unscanned.retain(|_, written| written.is_newer_than_scan());
         self.has_diverged = false;
-        for (name, _) in &updated {
-            self.unstored.insert(name.clone());
-            self.examine_at_ms.remove(name);
-        }
+        self.observed_scan = self.begun_scan;
+        self.findings_version += u64::from(!updated.is_empty());
+        self.unstored.extend(updated.iter().map(|(name, _)| name.clone()));
         self.tables.extend(updated);
         self.has_baseline = true;
     }

@@ -1,5 +1,6 @@
 //! The history of one table name, and its form as a source offset.
 
+use super::announced::{Announced, Findings};
 use crate::{
     change::{
         Certainty::{self, Notice},
@@ -11,7 +12,6 @@ use crate::{
     },
     table::{
         identity::Table,
-        idle_tables::Contents,
         renames::{self, Renames},
         revision::Revision,
         written::Written,
@@ -108,9 +108,12 @@ pub struct History {
     /// How a query reads the files that no repair replaces.
     #[serde(skip_serializing_if = "is_default")]
     pub earlier: EarlierFiles,
-    /// Whether a change log's table has had rows. Earlier releases do not store it.
+    /// What its topic has to be told. Releases up to 0.6.0 do not store it.
     #[serde(skip_serializing_if = "is_default")]
-    pub contents: Contents,
+    pub findings: Findings,
+    /// What its topic has been told. Releases up to 0.6.0 do not store it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_announced: Announced,
     /// The topics of the table's former names, each with the highest number of its columns then. Earlier releases do not
     /// store it.
     #[serde(skip_serializing_if = "is_default")]
@@ -131,7 +134,8 @@ impl History {
         self.identity.as_ref().is_some_and(|table| !table.row_key().is_empty())
     }
 
-    pub(crate) fn revision(&self) -> Revision {
+    /// The revision of its last change.
+    pub fn revision(&self) -> Revision {
         self.changes.iter().map(|change| change.revision).fold(self.last_added, Revision::max)
     }
 
@@ -148,6 +152,8 @@ impl History {
             is_gone: true,
             has_archive: self.has_archive,
             inherited_at: self.inherited_at,
+            findings: self.findings,
+            last_announced: self.last_announced.clone(),
             ..Self::default()
         }
     }
@@ -232,6 +238,8 @@ impl History {
         self.unpublished_id = None;
         self.renamed_to = None;
         self.has_successor = false;
+        self.findings.former_id = None;
+        self.awaits_repair_end = self.last_announced.is_held;
         self.former.retain(|name| !table.has_column_named(name));
         while self.former.len() > MAX_NAMES {
             self.former.pop_first();
@@ -250,9 +258,6 @@ impl History {
 
     pub(crate) fn to_offset(&self) -> Map<String, Value> {
         match serde_json::to_value(self).unwrap_or_default() {
-            offset if matches!(self.contents, Contents::Empty(_)) && offset.to_string().len() > MAX_OFFSET_BYTES => {
-                Self { contents: Contents::Unknown, ..self.clone() }.to_offset()
-            }
             offset if self.identity.is_some() && offset.to_string().len() > MAX_OFFSET_BYTES => {
                 Self { identity: None, ..self.clone() }.to_offset()
             }

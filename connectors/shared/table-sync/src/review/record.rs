@@ -5,10 +5,7 @@ use crate::{
     change::{Certainty, Change, ChangeSubject, doubts::Doubts},
     history::{History, TABLE_KEY},
     source::{Phase, TableCopy},
-    table::{
-        idle_tables::{Contents, RowSchemas},
-        revision::Revision,
-    },
+    table::revision::Revision,
 };
 use levada_connector_api::{SourceOffset, SourcePartition};
 use serde::Deserialize;
@@ -33,10 +30,8 @@ pub struct TableRecord {
     pub revision: Revision,
     /// Its history, if a migration has changed the query that rebuilds it from a change log.
     pub migrated: Option<Arc<History>>,
-    /// The schemas of its first event, if its source has found no row in it.
-    pub empty: Option<RowSchemas>,
-    /// The schemas of its next event, if that has a column which no event has had.
-    pub added_columns: Option<RowSchemas>,
+    /// Whether its topic is known to have had no event, because the table has always been empty.
+    pub is_unwritten: bool,
     /// How often its source has truncated its topic to send its rows again.
     pub resyncs: u32,
     /// Whether a key is known to identify its rows.
@@ -95,12 +90,12 @@ impl TableRecord {
         let is_keyless = !has_key && history.identity.is_some();
         let has_exposed_rows = history.has_exposed_rows;
         let awaits_repair_end = history.awaits_repair_end;
+        let is_unwritten = history.last_announced.has_events == Some(false);
         let has_successor = history.has_successor;
         let revision = history.revision();
         let earlier_doubts = history.earlier_doubts;
         let is_read_with_children = history.identity.as_ref().is_some_and(|table| table.has_inherited_rows());
-        let History { topic, is_gone, renamed_to, has_archive, inherited_at, changes, contents, written, .. } = history;
-        let empty = if let Contents::Empty(schemas) = contents { Some(schemas) } else { None };
+        let History { topic, is_gone, renamed_to, has_archive, inherited_at, changes, written, .. } = history;
         let copy = TableCopy::from_offset(offset.clone());
         let was_complete = copy.was_complete();
         let has_deferred_change = copy.has_deferred_change;
@@ -115,8 +110,7 @@ impl TableRecord {
             has_successor,
             revision,
             migrated,
-            empty,
-            added_columns: written.added.into_schemas(),
+            is_unwritten,
             resyncs: written.resyncs,
             has_key,
             is_keyless,

@@ -1,7 +1,7 @@
 //! What a scan of the catalog knows about one table: its identity, its types, its partitions, and what its events contain.
 
 pub(crate) mod identity;
-pub(crate) mod idle_tables;
+pub(crate) mod outline;
 pub(crate) mod partitions;
 pub(crate) mod renames;
 pub(crate) mod revision;

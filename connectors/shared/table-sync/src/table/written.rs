@@ -4,7 +4,6 @@
 
 use super::{
     identity::Table,
-    idle_tables::AddedColumns,
     type_rules::{TypeKind, TypeRules},
 };
 use levada_table_format::is_default;
@@ -32,7 +31,7 @@ impl Fact {
         Self::Key(table.row_key().into_iter().map(str::to_owned).collect())
     }
 
-    fn holds_for(&self, table: &Table) -> bool {
+    pub(crate) fn holds_for(&self, table: &Table) -> bool {
         match self {
             Self::Key(_) => *self == Self::key_of(table),
             Self::Column(name, kind) => table.column_named(name).is_some_and(|column| column.kind() == *kind),
@@ -70,9 +69,6 @@ pub struct Written {
     /// The pending ones that may be newer than the running scan.
     #[serde(skip)]
     recent: BTreeSet<Fact>,
-    /// The columns of the identity that no event has shown yet.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) added: AddedColumns,
     /// How often the source has truncated the topic to send the table's rows again.
     #[serde(rename = "reloads", skip_serializing_if = "is_default")]
     pub(crate) resyncs: u32,
@@ -83,22 +79,22 @@ pub struct Written {
 }
 
 impl Written {
-    /// Takes the facts of the next events. Returns whether any of them needs a scan, or shows an added column.
+    /// Takes the facts of the next events. Returns whether any of them needs a scan.
     pub(crate) fn note(&mut self, facts: &[Fact], identity: Option<&Table>) -> bool {
         let count = self.pending.len();
-        let mut shows_column = false;
 
         for fact in facts {
-            if let Fact::Column(name, _) = fact {
-                shows_column |= self.added.note_shown(name);
-            }
-
             let is_known = self.reported.contains(fact) || identity.is_some_and(|table| fact.holds_for(table));
             if !is_known && self.pending.len() < MAX_FACTS && self.pending.insert(fact.clone()) {
                 self.recent.insert(fact.clone());
             }
         }
-        shows_column || self.pending.len() > count
+        self.pending.len() > count
+    }
+
+    /// Whether a fact holds for `table`, or has been reported.
+    pub(crate) fn is_known(&self, fact: &Fact, table: &Table) -> bool {
+        fact.holds_for(table) || self.reported.contains(fact)
     }
 
     pub(crate) fn begin_scan(&mut self) {

@@ -1,0 +1,107 @@
+//! Builds the records of announcements, and the digests that show whether one is needed.
+
+use crate::{absent_key::improbable_key, fingerprint::of_text, naming::Naming};
+use levada_connector_api::{Headers, Schema, SchemaType, SourceRecord, Value};
+use levada_table_format::records::{ColumnDescription, Description, StoredSchema, TableAnnouncement};
+use levada_table_sync::{
+    Outline, OutlineColumn, Revision,
+    history::{History, announcement_rules::former_columns},
+};
+use serde_json::json;
+use std::sync::Arc;
+
+/// What a plan says about its table. `history` supplies the id and the numbers that the catalog no longer shows.
+pub(super) fn of_outline(outline: &Outline, history: Option<&History>) -> TableAnnouncement {
+    let identity = history.and_then(|history| history.identity.as_ref());
+    let scanned = |name: &str| Some(identity?.columns.iter().find(|known| known.name == name)?.number);
+
+    let mut numbers: Vec<_> = outline.columns.iter().filter_map(|column| column.number).collect();
+    let mut describe = |column: &OutlineColumn| {
+        let number = column.number.unwrap_or_else(|| {
+            let unused = numbers.iter().max().map_or(1, |highest| highest + 1);
+            let number = scanned(&column.name).filter(|number| !numbers.contains(number)).unwrap_or(unused);
+            numbers.push(number);
+            number
+        });
+
+        ColumnDescription {
+            number,
+            name: column.name.clone(),
+            field: Some(column.field.clone()).filter(|field| *field != column.name),
+            // A mask's result may not fit the column's own type.
+            sql_type: if column.mask.is_some() { "text".to_owned() } else { column.sql_type.clone() },
+            mask: column.mask,
+            ..ColumnDescription::default()
+        }
+    };
+
+    let mut description = Description {
+        id: outline.id.or(identity.map(|table| table.id)).unwrap_or(0),
+        schema: outline.schema.clone(),
+        name: outline.name.clone(),
+        family: Some(outline.family),
+        columns: outline.columns.iter().map(&mut describe).collect(),
+        ..Description::default()
+    };
+    let key_fields = outline.key_schema.iter().flat_map(|key| &key.fields);
+    description.key = key_fields.filter_map(|field| Some(description.column_of(&field.name)?.number)).collect();
+
+    TableAnnouncement { row: Arc::clone(&outline.row), description }
+}
+
+/// Adds what scans have found. Only a stream that has reached them may say `repaired_until`, which adds the former fields.
+pub(super) fn add_findings(
+    description: &mut Description,
+    history: &History,
+    outline: &Outline,
+    naming: &Naming,
+    repaired_until: Option<Revision>,
+) {
+    let filter = history.identity.as_ref().and_then(|table| table.row_filter.as_ref());
+    description.row_filter = filter.map(|filter| filter.condition.to_string());
+    description.is_archive = history.has_archive;
+
+    // Two names may be adjusted to the same field.
+    let former = repaired_until.map(|until| former_columns(history, outline, until)).unwrap_or_default();
+    let is_used = |field: &String| outline.columns.iter().any(|column| column.field.eq_ignore_ascii_case(field));
+    description.former_fields = former.iter().map(|name| naming.field(name)).filter(|field| !is_used(field)).collect();
+}
+
+/// The announcement of a table that is gone. No event follows it, so it has no columns.
+pub(super) fn of_gone(name: &str, history: &History, successor: Option<String>) -> TableAnnouncement {
+    let (schema, name) = name.split_once('.').unwrap_or(("", name));
+    let description = Description {
+        id: history.findings.former_id.unwrap_or(0),
+        schema: schema.to_owned(),
+        name: name.to_owned(),
+        is_gone: true,
+        is_archive: history.has_archive,
+        successor,
+        ..Description::default()
+    };
+
+    TableAnnouncement { row: Arc::new(Schema::new(SchemaType::Struct)), description }
+}
+
+/// The digest of what a plan says.
+pub(super) fn layout_digest(announcement: &TableAnnouncement) -> u64 {
+    let Description { id, columns, key, .. } = &announcement.description;
+    of_text(&json!([id, columns, key, StoredSchema::of(&announcement.row)]).to_string())
+}
+
+/// The digest of what scans have found.
+pub(super) fn scan_digest(description: &Description) -> u64 {
+    let Description { is_archive, former_fields, row_filter, successor, .. } = description;
+    of_text(&json!([is_archive, former_fields, row_filter, successor]).to_string())
+}
+
+/// A record without a value, which deletes no row.
+pub(super) fn tombstone(topic: Arc<str>, key_schema: Option<Arc<Schema>>, headers: Headers) -> SourceRecord {
+    let mut record = SourceRecord { headers, ..SourceRecord::new(topic, Value::Null) };
+
+    if let Some(key) = key_schema.as_ref().and_then(improbable_key) {
+        record.key = key;
+        record.key_schema = key_schema;
+    }
+    record
+}

@@ -1,0 +1,304 @@
+//! Migrations, as sequences of scans, changes and restarts.
+
+use super::{Announcer, Reading};
+use crate::{
+    config::{CaptureConfig, EventsConfig},
+    naming::Naming,
+};
+use levada_connector_api::{Config, ConnectorConfig as _, Schema, SchemaType, SourceRecord, Value};
+use levada_table_format::{
+    calls::Marking,
+    records::{Family, RefillMark, TableAnnouncement},
+};
+use levada_table_sync::{Column, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// A table with the key `id`. An empty name stands for a dropped column.
+fn table(id: u64, columns: &[&str]) -> Table {
+    let column = |(number, name): (i32, &&str)| Column { number, name: (*name).to_owned(), ..Column::default() };
+    let columns = (1..).zip(columns).filter(|(_, name)| !name.is_empty()).map(column).collect();
+    Table { id, files: [(id, 1)].into(), columns, key: [1].into(), ..Table::default() }
+}
+
+fn outline(name: &str, table: &Table) -> Outline {
+    let number = Arc::new(Schema::new(SchemaType::Int32));
+    let column = |column: &Column| OutlineColumn {
+        number: Some(column.number),
+        name: column.name.clone(),
+        field: column.name.clone(),
+        kind: (column.type_id, column.type_modifier),
+        ..OutlineColumn::default()
+    };
+
+    Outline {
+        schema: "s".to_owned(),
+        name: name.to_owned(),
+        topic: format!("p.s.{name}").into(),
+        family: Family::Postgres,
+        id: Some(table.id),
+        file: Some(1),
+        is_file_logical: false,
+        row: Arc::new(Schema::structure(table.columns.iter().map(|it| (it.name.clone(), Arc::clone(&number))))),
+        key_schema: Some(Arc::new(Schema::structure([("id", Arc::clone(&number))]))),
+        row_key: Some(Fact::Key(["id".to_owned()].into())),
+        columns: table.columns.iter().map(column).collect(),
+    }
+}
+
+/// A record as its table, its fields, and what else it says.
+fn text(record: SourceRecord) -> String {
+    assert!(record.value.is_null());
+    assert!(!record.key.is_null());
+
+    let Some(announcement) = TableAnnouncement::of(&record.headers) else { return format!("{} end", record.topic) };
+    let TableAnnouncement { row, description } = announcement.unwrap();
+
+    let mut words = vec![description.name];
+    words.extend(row.fields.iter().map(|field| field.name.clone()));
+    words.extend(description.former_fields.iter().map(|field| format!("-{field}")));
+    words.extend(description.is_gone.then(|| "gone".to_owned()));
+    words.extend(description.successor);
+    words.extend(RefillMark::of(&record.headers).map(|_| "begin".to_owned()));
+    words.join(" ")
+}
+
+fn announcer(marking: Marking) -> Announcer {
+    let config: Config = [("topic.prefix".to_owned(), "p".to_owned())].into_iter().collect();
+    let naming = Naming::new(&CaptureConfig::parse(&config).unwrap(), &EventsConfig::parse(&config).unwrap());
+
+    let mut announcer = Announcer::new(naming, true, true);
+    announcer.set_marking(Some(marking));
+    announcer
+}
+
+struct Source {
+    histories: Histories,
+    announcer: Announcer,
+    offsets: BTreeMap<String, serde_json::Map<String, serde_json::Value>>,
+    catalog: BTreeMap<String, Table>,
+    reading: Reading,
+}
+
+impl Source {
+    /// A source of a release without announcements, which has scanned the table `t`.
+    fn upgraded(columns: &[&str]) -> Self {
+        let mut source = Self {
+            histories: Histories::default().of_change_log(true),
+            announcer: announcer(Marking::Announcements),
+            offsets: BTreeMap::new(),
+            catalog: BTreeMap::new(),
+            reading: Reading::Done,
+        };
+        source.scan(&[("t", table(1, columns))]);
+        source.restart();
+        source
+    }
+
+    /// A source that has announced the table `t`.
+    fn with(columns: &[&str]) -> Self {
+        let mut source = Self::upgraded(columns);
+        source.announcer.before_read(&source.histories, &outline("t", &table(1, columns)), Reading::First).unwrap();
+        source
+    }
+
+    fn restart(&mut self) {
+        self.histories.store_announced(self.announcer.take_unstored());
+        self.offsets.extend(self.histories.take_unstored());
+        self.histories = Histories::load(self.offsets.clone()).of_change_log(true).announcing(true);
+        self.announcer = announcer(Marking::Announcements);
+        self.scan_again();
+    }
+
+    fn scan(&mut self, tables: &[(&str, Table)]) {
+        self.catalog = tables.iter().map(|(name, table)| ((*name).to_owned(), table.clone())).collect();
+        self.scan_again();
+    }
+
+    fn scan_again(&mut self) {
+        let tables = self.catalog.iter().map(|(name, it)| (format!("s.{name}"), (format!("p.s.{name}"), it.clone())));
+        let scan = Scan { tables: tables.collect(), resyncs_new: true, ..Scan::default() };
+
+        self.histories.begin_scan();
+        self.histories.observe(&scan, &BTreeSet::new(), |_| true, 1);
+    }
+
+    fn change(&mut self, table: &Table) -> Option<String> {
+        self.announcer.before_change(&self.histories, &outline("t", table), self.reading).map(text)
+    }
+
+    /// The records of a stream that has reached the last scan.
+    fn idle(&mut self) -> Vec<String> {
+        let mut records = Vec::new();
+        for due in self.announcer.due(&self.histories, usize::MAX, |_, _| self.reading) {
+            let name = due.name.trim_start_matches("s.");
+            let outline = self.catalog.get(name).map(|table| outline(name, table));
+            records.extend(self.announcer.reached(&self.histories, due, outline.as_ref()));
+        }
+
+        records.extend(self.announcer.end_markers(&self.histories, |_, _| self.reading));
+        records.into_iter().map(text).collect()
+    }
+
+    fn end_repair(&mut self, revision: i64) -> Vec<String> {
+        self.announcer.repair_ended(&self.histories, RepairEnd { table: "s.t".to_owned(), revision });
+        self.idle()
+    }
+
+    fn revision(&self) -> i64 {
+        self.histories.get("s.t").unwrap().revision()
+    }
+}
+
+#[test]
+fn an_upgrade_announces_nothing_until_a_table_changes() {
+    let mut source = Source::upgraded(&["id", "a"]);
+
+    for _ in 0..2 {
+        assert_eq!(source.change(&table(1, &["id", "a"])), None);
+        assert!(source.idle().is_empty());
+        source.restart();
+    }
+
+    source.scan(&[("t", table(1, &["id", "a", "b"])), ("new", table(2, &["id"]))]);
+    assert_eq!(source.idle(), ["new id", "t id a b"]);
+
+    source.restart();
+    assert_eq!(source.change(&table(1, &["id", "a", "b"])), None);
+    assert!(source.idle().is_empty());
+}
+
+#[test]
+fn a_table_is_unwritten_until_its_first_event() {
+    let has_events = |source: &Source| source.histories.get("s.t").unwrap().last_announced.has_events;
+    let mut source = Source::with(&["id"]);
+
+    for (value, expected) in [(Value::Null, false), (Value::Int32(1), true)] {
+        source.announcer.observe(&source.histories, &[SourceRecord::new(Arc::from("p.s.t"), value).into()]);
+        source.restart();
+        assert_eq!(has_events(&source), Some(expected));
+    }
+}
+
+#[test]
+fn a_change_among_older_workers_is_announced_once_that_is_allowed() {
+    let mut source = Source::upgraded(&["id"]);
+    source.announcer = announcer(Marking::Refills);
+
+    source.scan(&[("t", table(1, &["id", "a"]))]);
+    assert!(source.idle().is_empty());
+
+    source.restart();
+    assert_eq!(source.idle(), ["t id a"]);
+}
+
+#[test]
+fn a_former_field_is_named_only_once_the_stream_has_reached_its_scan() {
+    let mut source = Source::with(&["id"]);
+    source.scan(&[("t", table(1, &["id", "a"]))]);
+    source.scan(&[("t", table(1, &["id"]))]);
+
+    let overtaken = source.announcer.due(&source.histories, 1, |_, _| Reading::Done).remove(0);
+    assert_eq!(source.change(&table(1, &["id", "a"])).unwrap(), "t id a");
+    assert!(source.announcer.reached(&source.histories, overtaken, None).is_none());
+
+    assert_eq!(source.change(&table(1, &["id"])).unwrap(), "t id");
+    assert_eq!(source.idle(), ["t id -a"]);
+}
+
+#[test]
+fn a_swap_is_held_from_its_first_change_until_its_truncation() {
+    let swapped = table(2, &["id"]);
+
+    for is_scan_first in [false, true] {
+        let mut source = Source::with(&["id"]);
+        source.reading = Reading::Awaited;
+        if is_scan_first {
+            source.scan(&[("t", swapped.clone())]);
+        }
+        assert_eq!(source.change(&swapped).unwrap(), "t id begin");
+
+        source.scan(&[("t", swapped.clone())]);
+        assert!(source.end_repair(source.revision()).is_empty());
+
+        let announcement = source.announcer.before_resync(&source.histories, &outline("t", &swapped));
+        assert_eq!(announcement.map(text).unwrap(), "t id");
+
+        source.reading = Reading::Done;
+        assert!(source.end_repair(source.revision()).is_empty());
+    }
+}
+
+#[test]
+fn a_renamed_column_is_held_until_a_signal_that_knows_its_change() {
+    let renamed = table(1, &["id", "b"]);
+    let mut source = Source::with(&["id", "a"]);
+    let before = source.revision();
+
+    assert_eq!(source.change(&renamed).unwrap(), "t id b begin");
+    assert!(source.end_repair(before).is_empty());
+
+    source.scan(&[("t", renamed)]);
+    assert_eq!(source.idle(), ["t id b -a"]);
+
+    source.restart();
+    assert!(source.histories.get("s.t").unwrap().awaits_repair_end);
+    assert!(source.end_repair(before).is_empty());
+
+    source.reading = Reading::Resend;
+    assert!(source.end_repair(source.revision()).is_empty());
+
+    source.reading = Reading::Done;
+    assert_eq!(source.idle(), ["p.s.t end"]);
+
+    source.restart();
+    assert!(!source.histories.get("s.t").unwrap().awaits_repair_end);
+}
+
+#[test]
+fn a_hold_ends_by_itself_if_the_next_scan_finds_nothing_to_repair() {
+    let mut source = Source::with(&["id", "a"]);
+    assert_eq!(source.change(&table(1, &["id", "b"])).unwrap(), "t id b begin");
+    assert!(source.idle().is_empty());
+
+    source.restart();
+    assert_eq!(source.idle(), ["p.s.t end"]);
+}
+
+#[test]
+fn neither_a_new_column_of_a_keyed_table_nor_a_first_read_is_held() {
+    let mut source = Source::with(&["id"]);
+    let mut filled = table(1, &["id", "a"]);
+    filled.columns[1].is_filled = true;
+
+    source.scan(&[("t", filled)]);
+    assert_eq!(source.idle(), ["t id a"]);
+
+    source.reading = Reading::First;
+    assert_eq!(source.change(&table(1, &["id", "b"])).unwrap(), "t id b");
+}
+
+#[test]
+fn a_successor_is_named_once_it_has_all_rows() {
+    let mut source = Source::with(&["id"]);
+    source.reading = Reading::Awaited;
+
+    source.scan(&[("u", table(1, &["id"]))]);
+    assert_eq!(source.idle(), ["t gone"]);
+
+    source.restart();
+    source.reading = Reading::Done;
+    assert_eq!(source.idle(), ["t gone p.s.u", "u id"]);
+    assert!(source.idle().is_empty());
+}
+
+#[test]
+fn a_table_that_takes_the_name_of_a_gone_one_is_held_but_a_backlog_is_not() {
+    let mut source = Source::with(&["id"]);
+    source.scan(&[]);
+
+    assert_eq!(source.change(&table(1, &["id"])), None);
+    assert_eq!(source.change(&table(2, &["id"])).unwrap(), "t id begin");
+}

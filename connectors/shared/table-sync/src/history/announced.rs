@@ -1,0 +1,70 @@
+//! What a table's history stores about its announcements. Both types are stored formats.
+//!
+//! A scan only counts what has to be announced, because it has no place among the records. The stream writes the
+//! announcement, and stores the counts that it has covered. Earlier releases store neither, so an upgrade finds nothing due.
+
+use crate::table::revision::Revision;
+use levada_table_format::{is_default, records::StoredSchema};
+use serde::{Deserialize, Serialize};
+
+/// What the scans have found for a table's announcements.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Findings {
+    /// How often its announcement may have changed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub changes: u32,
+    /// How many of those changes have made its topic wrong.
+    #[serde(skip_serializing_if = "is_default")]
+    pub faults: u32,
+    /// While no table has its name, the id of the last one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub former_id: Option<u64>,
+}
+
+impl Findings {
+    /// Counts a change.
+    pub(super) fn add(&mut self, is_fault: bool) {
+        self.changes = self.changes.wrapping_add(1);
+        self.faults = self.faults.wrapping_add(is_fault.into());
+    }
+}
+
+/// What a table's topic has got. It is committed together with those records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Announced {
+    /// The version of the last announcement, or 0 if there was none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub version: u64,
+    /// A digest of the columns, the key and the row schema of the last events.
+    #[serde(skip_serializing_if = "is_default")]
+    pub layout_digest: Option<u64>,
+    /// A digest of the rest of the last announcement, which only scans know.
+    #[serde(skip_serializing_if = "is_default")]
+    pub scan_digest: u64,
+    /// The [`Findings::changes`] that are announced.
+    #[serde(skip_serializing_if = "is_default")]
+    pub changes: u32,
+    /// The [`Findings::faults`] that need no further mark.
+    #[serde(skip_serializing_if = "is_default")]
+    pub faults: u32,
+    /// Whether a further announcement may follow without a scan: with former fields, or with a successor.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_partial: bool,
+    /// Whether an announcement has had the mark `begin`, and neither an end marker nor a truncation has followed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_held: bool,
+    /// The table's revision at that mark, as long as no scan has confirmed its cause.
+    #[serde(skip_serializing_if = "is_default")]
+    pub suspected_at: Option<Revision>,
+    /// The changes up to this revision are known to be repaired or dismissed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub repaired_until: Revision,
+    /// Whether the topic has got an event. That is known only if it was announced for the table's first read.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_events: Option<bool>,
+    /// The schema of the last key, for the records that are written without a plan of the table.
+    #[serde(skip_serializing_if = "is_default")]
+    pub key: Option<StoredSchema>,
+}
