@@ -82,7 +82,7 @@ impl SourceTask for PostgresSourceTask {
             let _ = context.store_offset(unused, None);
         }
         let (table_changes, inbox) =
-            (Arc::new(TableChanges::load(&typed, &config, filters.clone(), &*context)?), Arc::default());
+            (Arc::new(TableChanges::load(&typed, filters.clone(), &*context)?), Arc::default());
         if typed.preset.is_mirror() {
             handover.restore_copies(offset::histories(&typed.capture.topic_prefix, &offsets));
         }
@@ -119,7 +119,8 @@ impl SourceTask for PostgresSourceTask {
         loop {
             let nap = left.min(MAX_SLEEP);
             match running.reader()?.pop(nap) {
-                Popped::Delivery(delivery) => {
+                Popped::Delivery(mut delivery) => {
+                    running.settings.table_changes.store_announced(std::mem::take(&mut delivery.announced));
                     let batch = running.handover.accept(delivery);
                     return Ok(running.with_histories(batch));
                 }

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::{Duration, Instant};
 
 /// The time after which no further relation is probed for rows.
-pub(crate) const PROBE_TIME: Duration = Duration::from_secs(2);
+pub(super) const PROBE_TIME: Duration = Duration::from_secs(2);
 const ACTION: &str = "the tables' identities can't be read";
 const PROBE_ACTION: &str = "a table can't be probed for rows";
 /// Old servers have neither column. The positions in a filter's expression tree depend on the text of its statement.
@@ -402,7 +402,7 @@ pub(crate) async fn filled_columns(sql: &Sql, columns: &BTreeSet<ColumnId>) -> R
 }
 
 /// Whether a row of a relation meets a condition. `None` unless a short query shows that (invariant 14).
-pub(crate) async fn has_row(sql: &Sql, relation: &str, condition: &str) -> Result<Option<bool>> {
+pub(super) async fn has_row(sql: &Sql, relation: &str, condition: &str) -> Result<Option<bool>> {
     let probe = format!(
         "SET LOCAL lock_timeout = 200; SET LOCAL statement_timeout = 1000; SET LOCAL row_security = off; \
          SELECT 1 FROM {relation} WHERE {condition} LIMIT 1"

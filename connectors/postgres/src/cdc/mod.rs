@@ -9,7 +9,6 @@
 //! - [`table_changes`] detects the changes of tables that send no row events.
 //! - [`reader`] is the thread that runs the shell and the monitor.
 
-mod empty_tables;
 mod files;
 mod holdback;
 mod machine;

@@ -1,10 +1,7 @@
 //! Detects changes of tables that send no row events: scans the catalog, and keeps the histories that the task stores as offsets
 //! (ADR 17). The stream of a mirror does that itself, so nothing is detected here.
 
-use super::{
-    empty_tables,
-    machine::{Capture, Member, ScanPacer},
-};
+use super::machine::{Member, ScanPacer};
 use crate::{
     catalog::{self, Horizon, Revisions, TableId, TableIdentity},
     config::SourceConfig,
@@ -16,10 +13,10 @@ use crate::{
     offset,
     problems::Problems,
 };
-use levada_connector_api::{self as api, Checkpoint, Config, Diagnostic, ErrorKind, SourceTaskContext};
+use levada_connector_api::{self as api, Checkpoint, Diagnostic, ErrorKind, SourceTaskContext};
 use levada_table_sync::{
     Column, ColumnRules, Continuity, Histories, LogDetails, RestoreSuspicion, Revision, Scan, StreamEvent, Table,
-    TableRecord, source::Copies,
+    TableRecord, history::Announced, source::Copies,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -41,8 +38,9 @@ const ANNOUNCES_SCHEMAS_VERSION: u32 = 160_000;
 /// The histories of a task's tables. They outlive its readers.
 pub(crate) struct TableChanges {
     config: SourceConfig,
-    raw: Config,
-    histories: Mutex<Histories>,
+    histories: Arc<Mutex<Histories>>,
+    /// Whether the stream announces what the scans find.
+    is_announcing: AtomicBool,
     /// Held during a scan, so that no scan is observed after a later one.
     scanner: tokio::sync::Mutex<Scanner>,
     /// Whether the stream has shown something that the histories lack.
@@ -91,16 +89,12 @@ fn partition(config: &SourceConfig, table: String) -> api::SourcePartition {
 
 impl TableChanges {
     /// Loads the stored histories.
-    pub(crate) fn load(
-        config: &SourceConfig,
-        raw: &Config,
-        filters: Filters,
-        context: &dyn SourceTaskContext,
-    ) -> api::Result<Self> {
+    pub(crate) fn load(config: &SourceConfig, filters: Filters, context: &dyn SourceTaskContext) -> api::Result<Self> {
         let mut histories =
             Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?))
                 .archiving(config.preset.archives_partitions)
                 .of_change_log(config.resyncs_new_tables())
+                .announcing(config.preset.is_changes())
                 .with_types(TYPE_RULES);
         // A mirror never forgets a dropped table, because another one with its name would overwrite its copy.
         for table in if config.preset.is_mirror() { Vec::new() } else { histories.prune() } {
@@ -122,9 +116,9 @@ impl TableChanges {
         };
         Ok(Self {
             config: config.clone(),
-            raw: raw.clone(),
             raised: Mutex::new(histories.raised_identities()),
-            histories: Mutex::new(histories),
+            histories: Arc::new(Mutex::new(histories)),
+            is_announcing: AtomicBool::new(false),
             scanner: tokio::sync::Mutex::new(scanner),
             is_outdated: AtomicBool::new(false),
             uncommitted: Mutex::default(),
@@ -135,6 +129,32 @@ impl TableChanges {
 
     fn histories(&self) -> MutexGuard<'_, Histories> {
         self.histories.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The histories, for the announcements of a reader.
+    pub(crate) fn shared_histories(&self) -> Arc<Mutex<Histories>> {
+        Arc::clone(&self.histories)
+    }
+
+    /// See [`Histories::store_announced`]. The runtime must get these states together with their records.
+    pub(crate) fn store_announced(&self, states: Vec<(String, Announced)>) {
+        if !states.is_empty() {
+            self.histories().store_announced(states);
+        }
+    }
+
+    /// Notes whether the stream announces what the scans find.
+    pub(crate) fn set_announcing(&self, is_announcing: bool) {
+        self.is_announcing.store(is_announcing, Ordering::Relaxed);
+    }
+
+    /// Whether the topic of a gone table, or of one that was `read`, has yet to be told what a scan has found.
+    pub(crate) fn owes_announcement(&self, read: &BTreeSet<&str>) -> bool {
+        self.is_announcing.load(Ordering::Relaxed)
+            && self.histories().iter().any(|(name, history)| {
+                history.findings.changes != history.last_announced.changes
+                    && (history.is_gone || read.contains(name.as_str()))
+            })
     }
 
     /// See [`Histories::note_recoveries`].
@@ -422,20 +442,6 @@ impl TableChanges {
         scanner.continuity = Continuity::Streamed;
         scanner.has_observed = true;
         scanner.horizon = horizon;
-        self.examine_contents(&scanner.filters, sql, version).await
-    }
-
-    /// Finds the empty tables of a change log, which its sinks cannot learn from a record.
-    async fn examine_contents(&self, filters: &Filters, sql: &Sql, version: u32) -> Result<()> {
-        let oids: Vec<_> = self.histories().tables_to_examine(now_ms()).map(|id| id as u32).collect();
-        if oids.is_empty() || !self.config.preset.is_changes() {
-            return Ok(());
-        }
-
-        let planner = Capture::with_filters(&self.config, &self.raw, filters.clone(), 0, "").planner;
-        for (name, contents) in Box::pin(empty_tables::examine(sql, version, &self.config, planner, &oids)).await? {
-            self.histories().note_contents(&name, contents, now_ms());
-        }
         Ok(())
     }
 }

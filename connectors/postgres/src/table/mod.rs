@@ -6,6 +6,7 @@ mod fields;
 mod generated;
 mod labels;
 mod mirror;
+mod outline;
 mod parameters;
 mod row;
 mod visible;
@@ -16,6 +17,7 @@ pub(crate) use fallback::{fitted_to, fitted_to_generated, with_text_for};
 pub(crate) use generated::Generated;
 pub(crate) use labels::Labels;
 pub(crate) use mirror::{Mirrored, RowSource};
+pub(crate) use outline::outline;
 pub(crate) use row::{DecodedRow, RowError, RowVersion, SOURCE_CELLS, line_field, unescaped};
 pub(crate) use visible::{VisiblePart, passage};
 

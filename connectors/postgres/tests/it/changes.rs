@@ -1,10 +1,12 @@
 //! `preset=changes`: exact values, and tables that join and leave the publication.
 
-use crate::{footprint::remedy, json::json, server::Server};
+use crate::{footprint::remedy, json::json, server::Server, world::TakeEvents as _};
 use levada_connector_api::{
-    DiagnosticKind, TaskSignal,
+    DiagnosticKind, SourceRecord, TaskSignal,
     testkit::{Offsets, SourceRun},
 };
+use levada_table_format::records::{RefillMark, TableAnnouncement};
+use levada_table_sync::RepairEnd;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +22,7 @@ const END: &str = "null null null";
 
 /// The table, operation and id of the next events.
 fn events(run: &mut SourceRun, count: usize) -> Vec<String> {
-    let values = run.take(count).unwrap().into_iter().map(|record| json(&record.value));
+    let values = run.take_events(count).into_iter().map(|record| json(&record.value));
     values
         .map(|value| format!("{} {} {}", value["source"]["table"], value["op"], value["after"]["id"]).replace('"', ""))
         .collect()
@@ -39,7 +41,7 @@ fn values_are_complete_and_only_captured_tables_are_published() {
     let mut run = server.preset_source("changes", &selection, &offsets);
     assert_eq!(events(&mut run, 1), ["t r 1"]);
     server.app("UPDATE t SET status = NULL; DELETE FROM other");
-    let after = &json(&run.take(1).unwrap()[0].value)["after"];
+    let after = &json(&run.take_events(1)[0].value)["after"];
     assert_eq!(*after, json!({"id": 1, "status": null, "big": "x".repeat(9000), "___": 2, "____5": 3}));
     server.app("DELETE FROM t; TRUNCATE t");
     assert_eq!(events(&mut run, 2), ["t d null", "t t null"]);
@@ -155,7 +157,7 @@ fn a_large_value_is_read_only_once_its_new_key_is_visible() {
     );
     server.hold_commits(false);
     update.wait().unwrap();
-    assert_eq!(json(&run.take(2).unwrap()[1].value)["after"], json!({"id": 3, "big": "x".repeat(9000)}));
+    assert_eq!(json(&run.take_events(2)[1].value)["after"], json!({"id": 3, "big": "x".repeat(9000)}));
     run.stop();
 }
 
@@ -180,6 +182,60 @@ fn an_empty_database_is_captured_from_its_first_table() {
     server.app("INSERT INTO t VALUES (2)");
     assert_eq!(events(&mut plain, 1), ["t c 2"]);
     plain.stop();
+    run.stop();
+}
+
+/// Polls until the `expected` records have arrived. An announcement is its table, its fields and what else it says.
+fn expect_records(run: &mut SourceRun, expected: &[&str]) {
+    let text = |record: SourceRecord| {
+        let Some(announcement) = TableAnnouncement::of(&record.headers) else {
+            return json(&record.value)["op"].as_str().unwrap_or("end").to_owned();
+        };
+        let TableAnnouncement { row, description } = announcement.unwrap();
+
+        let mut words = vec![description.name];
+        words.extend(row.fields.iter().map(|field| field.name.clone()));
+        words.extend(description.former_fields.iter().map(|field| format!("-{field}")));
+        words.extend(description.is_gone.then(|| "gone".to_owned()));
+        words.extend(description.successor);
+        words.extend(RefillMark::of(&record.headers).map(|_| "begin".to_owned()));
+        words.join(" ")
+    };
+
+    assert_eq!(run.take(expected.len()).unwrap().into_iter().map(text).collect::<Vec<_>>(), expected);
+    run.commit().unwrap();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn each_change_of_a_table_is_announced_once_and_in_order_with_its_rows() {
+    let server = server("CREATE TABLE t (id int PRIMARY KEY, a int)");
+    let (offsets, keys) = (Offsets::default(), [("signal.poll.interval.ms", "100")]);
+    let mut run = server.preset_source("changes", &keys, &offsets);
+    expect_records(&mut run, &["t id a"]);
+
+    server.app("ALTER TABLE t ADD b int");
+    expect_records(&mut run, &["t id a b"]);
+    server.app("ALTER TABLE t DROP a");
+    expect_records(&mut run, &["t id b -a"]);
+
+    run.stop();
+    server.wait_for("SELECT FROM pg_replication_slots WHERE NOT active");
+    let mut run = server.preset_source("changes", &keys, &offsets);
+    server.app("INSERT INTO t VALUES (1, 1)");
+    expect_records(&mut run, &["c"]);
+
+    server.app("ALTER TABLE t ALTER b TYPE text");
+    expect_records(&mut run, &["t id b -a begin"]);
+    let history = offsets.get(json!({"server": "p", "levada_table": "public.t"}).as_object().unwrap()).unwrap();
+    assert_eq!(history["levada_withheld"], true);
+
+    let end = RepairEnd { table: "public.t".to_owned(), revision: history["levada_revision"].as_i64().unwrap() };
+    run.context.signal(TaskSignal { id: "end".to_owned(), text: end.signal_text(), next: None });
+    expect_records(&mut run, &["end"]);
+
+    server.app("DROP TABLE t");
+    expect_records(&mut run, &["t gone"]);
     run.stop();
 }
 

@@ -4,6 +4,7 @@ use crate::{
     doctor::advice,
     footprint::remedy,
     server::{Server, session::Session},
+    world::TakeEvents as _,
 };
 use levada_connector_api::{
     DiagnosticKind, SourceConnector as _,
@@ -149,7 +150,7 @@ fn the_source_publishes_through_the_functions_only_what_it_selects() {
            CREATE TABLE "a'; b" (LIKE t INCLUDING ALL) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF "a'; b" DEFAULT;
            INSERT INTO p1 VALUES (1)"#,
     );
-    assert!(run.take(1).unwrap()[0].topic.starts_with("p.public.a_"));
+    assert!(run.take_events(1)[0].topic.starts_with("p.public.a_"));
     run.poll_until(|_| readable(&server) == "a'; b p1 t");
     assert_eq!(server.published(), "a'; b t");
 
@@ -328,7 +329,7 @@ fn the_administrator_of_a_managed_service_can_run_the_script() {
     ));
     run_as(&server, "admin", &script).unwrap();
     let mut run = start(&server);
-    assert_eq!(&*run.take(1).unwrap()[0].topic, "p.public.t");
+    assert_eq!(&*run.take_events(1)[0].topic, "p.public.t");
     run.stop();
 }
 

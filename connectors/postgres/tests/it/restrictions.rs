@@ -4,6 +4,7 @@ use crate::{
     footprint::remedy,
     json::json,
     server::{Server, session::Session},
+    world::{TakeEvents as _, is_event},
 };
 use levada_connector_api::{
     Diagnostic, DiagnosticKind, SourceConnector as _, SourceRecord,
@@ -59,7 +60,7 @@ fn comment(server: &Server) -> String {
 /// The topic and the customer of each row.
 fn rows(records: &[SourceRecord]) -> Vec<String> {
     let row = |record: &SourceRecord| format!("{} {}", record.topic, json(&record.value)["after"]["customer"]);
-    records.iter().map(row).collect()
+    records.iter().filter(|record| is_event(record)).map(row).collect()
 }
 
 /// Waits for the report that a table waits for an administrator.
@@ -79,9 +80,9 @@ fn a_new_tenant_waits_for_the_filter_and_a_table_that_has_left_stays_out() {
 
     // The filter reads a column outside the key.
     let mut run = server.preset_source("changes", &KEYS, &Offsets::default());
-    assert_eq!(rows(&run.take(1).unwrap()), ["p.t1.bills 1"]);
+    assert_eq!(rows(&run.take_events(1)), ["p.t1.bills 1"]);
     server.app("UPDATE t1.bills SET customer = customer");
-    assert_eq!(rows(&run.take(1).unwrap()), ["p.t1.bills 1"]);
+    assert_eq!(rows(&run.take_events(1)), ["p.t1.bills 1"]);
 
     sign_up(&server, "t2");
     let request = remedy(&mut run, &NOT_CAPTURED, Some("t2.bills"));
@@ -92,7 +93,7 @@ fn a_new_tenant_waits_for_the_filter_and_a_table_that_has_left_stays_out() {
 
     server.sql(&format!("{request} UPDATE t2.bills SET id = id WHERE false"));
     assert_eq!(entries(&server), "t1.bills(customer <> 42), t2.bills(customer <> 42)");
-    assert_eq!(rows(&run.take(1).unwrap()), ["p.t2.bills 1"]);
+    assert_eq!(rows(&run.take_events(1)), ["p.t2.bills 1"]);
 
     // No identity fits this list, and the last restriction disappears with the table's entry.
     alter(&server, "SET TABLE t1.bills (customer)");
@@ -115,7 +116,7 @@ fn the_offsets_remember_a_restriction_that_old_functions_cannot_mark() {
 
     let offsets = Offsets::default();
     let mut run = server.preset_source("changes", &KEYS, &offsets);
-    assert_eq!(rows(&run.take(1).unwrap()), ["p.t1.bills 1"]);
+    assert_eq!(rows(&run.take_events(1)), ["p.t1.bills 1"]);
     run.commit().unwrap();
     run.stop();
 
@@ -142,7 +143,7 @@ fn a_plain_source_reads_no_waiting_table_and_does_not_replace_its_dropped_public
         [("publication.autocreate.mode", "filtered"), ("snapshot.mode", "when_needed"), ("database.user", "postgres")];
     let offsets = Offsets::default();
     let mut run = server.source(&keys, &offsets);
-    assert_eq!(rows(&run.take(1).unwrap()), ["p.t1.bills 1"]);
+    assert_eq!(rows(&run.take_events(1)), ["p.t1.bills 1"]);
     assert_eq!(rows(&run.poll_until(|_| server.last_source_streams())), [""; 0]);
     assert!(remedy(&mut run, &NOT_CAPTURED, Some("t2.bills")).contains("(customer <> 42)"));
     run.commit().unwrap();
@@ -175,7 +176,7 @@ fn neither_an_edit_nor_the_script_nor_a_removal_loses_a_restriction() {
     let keys =
         [("preset", "changes"), ("name", "shop"), ("database.user", "postgres"), ("schema.include.list", "public")];
     let mut run = server.preset_source("changes", &keys, &Offsets::default());
-    assert_eq!(rows(&run.take(1).unwrap()), ["p.public.kept 1"]);
+    assert_eq!(rows(&run.take_events(1)), ["p.public.kept 1"]);
     run.stop();
 
     let mut config = PostgresSource::default().preset_defaults(&server.config(&keys));
@@ -200,7 +201,7 @@ fn an_excepted_table_is_neither_read_nor_altered() {
     server.app("ALTER TABLE part SET (fillfactor = 50)");
 
     let mut run = server.preset_source("changes", &KEYS, &Offsets::default());
-    assert_eq!(rows(&run.take(2).unwrap()), ["p.t1.bills 1", "p.t1.bills 42"]);
+    assert_eq!(rows(&run.take_events(2)), ["p.t1.bills 1", "p.t1.bills 42"]);
     run.commit().unwrap();
     assert_eq!(run.context.diagnostics(), []);
     let is_touched = "SELECT relreplident = 'f' OR has_table_privilege('reader', oid, 'SELECT') FROM pg_class";

@@ -4,6 +4,7 @@ use crate::{
     footprint::remedy,
     json::json,
     server::{Server, programs::client, session::Session},
+    world::{TakeEvents as _, is_event},
 };
 use levada_connector_api::{
     DiagnosticKind, SourceConnector as _, SourceRecord,
@@ -76,14 +77,14 @@ fn start(primary: &Server, standby: &Server) -> SourceRun {
         primary.sql("SELECT pg_log_standby_snapshot()");
         standby.last_source_streams()
     });
-    run.take(2 - read.len()).unwrap();
+    run.take_events(2 - read.iter().filter(|record| is_event(record)).count());
     run
 }
 
 /// The topic and the customer of the next `count` rows.
 fn rows(run: &mut SourceRun, count: usize) -> BTreeSet<String> {
     let row = |record: &SourceRecord| format!("{} {}", record.topic, json(&record.value)["after"]["customer"]);
-    run.take(count).unwrap().iter().map(row).collect()
+    run.take_events(count).iter().map(row).collect()
 }
 
 fn assert_nothing_was_altered(standby: &Server) {

@@ -1,11 +1,12 @@
 //! The source on a test's server.
 
-use crate::server::{Server, session::Session};
+use crate::server::{Server, session::Session, until};
 use levada_connector_api::{
-    Config, SourceConnector as _,
+    Config, SourceConnector as _, SourceRecord,
     testkit::{Offsets, SourceRun},
 };
 use levada_connector_postgres::PostgresSource;
+use levada_table_format::records::TableAnnouncement;
 use std::{
     cell::Cell,
     time::{SystemTime, UNIX_EPOCH},
@@ -17,6 +18,31 @@ pub(crate) const SUPERUSER: (&str, &str) = ("database.user", "postgres");
 thread_local! {
     /// When this test last started a source.
     static LAST_START: Cell<SystemTime> = const { Cell::new(UNIX_EPOCH) };
+}
+
+/// Whether a record is anything but the announcement of a change log's table.
+pub(crate) fn is_event(record: &SourceRecord) -> bool {
+    TableAnnouncement::of(&record.headers).is_none()
+}
+
+pub(crate) trait TakeEvents {
+    /// Like [`SourceRun::take`], but skips the announcements of a change log.
+    fn take_events(&mut self, count: usize) -> Vec<SourceRecord>;
+}
+
+impl TakeEvents for SourceRun {
+    fn take_events(&mut self, count: usize) -> Vec<SourceRecord> {
+        let mut events = Vec::new();
+        until(&format!("{count} events"), || {
+            if events.len() < count {
+                events.extend(self.poll().unwrap().into_iter().filter(is_event));
+            }
+            events.len() >= count
+        });
+
+        assert_eq!(events.len(), count, "more events than expected: {events:?}");
+        events
+    }
 }
 
 impl Server {

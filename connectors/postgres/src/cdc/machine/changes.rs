@@ -85,6 +85,9 @@ impl<'a> Change<'a> {
             }
             Self::Truncate => {
                 capture.output.truncate(table, moment);
+                capture
+                    .announcements
+                    .with(|announcer, histories| announcer.truncated(histories, &table.id.to_string()));
                 capture.incomplete.add(self.emitted(table, owner, records..records, Vec::new()));
                 return Ok(());
             }

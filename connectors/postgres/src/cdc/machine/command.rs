@@ -20,7 +20,10 @@ use crate::{
     read_access::RestrictedTable,
 };
 use levada_connector_api::{Bytes, TaskSignal};
-use levada_table_sync::source::{Observation, reader::PartId};
+use levada_table_sync::{
+    Outline,
+    source::{Observation, reader::PartId},
+};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 pub(crate) use levada_connector_debezium::signal::Channel;
@@ -68,6 +71,8 @@ pub(crate) enum Query {
     Describe(Relation),
     /// Check whether the tables with these OIDs still have these names: [`Response::Names`].
     Names(Vec<(u32, TableId)>),
+    /// Plan these tables from the catalog, for their announcements: [`Response::Outlines`].
+    Outlines(Vec<u32>),
     /// List the captured tables: [`Response::Captured`].
     Captured,
     /// Check whether the transactions have ended that were writing to this table when it was published: [`Response::Writers`].
@@ -105,6 +110,8 @@ pub(crate) enum Response {
     Described(Option<TableInfo>),
     /// The names that are outdated.
     Names(NameScan),
+    /// The tables that still exist, and the end of the WAL after they were read.
+    Outlines(Vec<Outline>, u64),
     /// The OID and name of every captured table.
     Captured(Vec<(u32, TableId)>),
     /// The publication's captured tables.

@@ -17,6 +17,7 @@
 //! | [`ranges::Ranges`] | divides a table among sessions, and resumes its read |
 //! | [`Stream`] | turns the server's messages into events |
 //! | `stream::names::Names` | follows the renames that the server does not announce |
+//! | `stream::findings::Findings` | with `preset=changes`: announces what scans have found |
 //! | [`reads::Reads`] | runs the parts that the shared `ReadScheduler` chooses, beside the stream |
 //! | [`stream::mirror::Mirror`] | with `preset=mirror`: scans the catalog |
 //! | [`reads::loads::Loads`] | with `preset=changes`: reads each published table beside the stream |

@@ -40,6 +40,7 @@ use crate::{
     table::Table,
 };
 use levada_connector_api::{Bytes, ErrorKind, packed::RowBuffer};
+use levada_connector_debezium::announcements::Reading;
 use levada_table_sync::{
     StreamEvent, Unlogged,
     source::{
@@ -346,6 +347,13 @@ impl Reads {
             }
             Ok(Opening::Named(table)) => match self.chunks.plan(capture, purpose, *table, moment) {
                 Planned::Part(plan) => {
+                    let is_first = capture.ledger.tables.chunked().is_some_and(|(_, cursor)| cursor.last.is_none());
+                    if purpose == Purpose::Incremental && is_first {
+                        let source = &plan.source;
+                        let running = capture.ledger.running_read(&source.info.id.to_string(), source.info.oid);
+                        capture.announce_read(&source.table, &source.info, running.unwrap_or(Reading::Resend));
+                    }
+
                     let plan = Arc::from(plan);
                     let id = self.scheduler.parts.begin(Part::new(&plan));
                     self.scheduler.parts.hold_until(id, plan.point.until);

@@ -26,7 +26,7 @@ use crate::{
     signal::TableRequest,
     table::Table,
 };
-use levada_connector_debezium::signal::rejected_condition;
+use levada_connector_debezium::{announcements::Reading, signal::rejected_condition};
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     sync::Arc,
@@ -327,7 +327,15 @@ impl Snapshot {
         if capture.ledger.members.take_truncation(&info.id.to_string()) {
             let moment = EventTime { micros: time.micros(), ..self.moment.clone() };
             capture.output.emitter.set_time(time.0);
-            capture.begin_refill(&table, &moment);
+            capture.begin_refill(&table, &info, &moment);
+        } else {
+            let is_first = self.first.is_some() || capture.ledger.members.is_reading();
+            let running = capture.ledger.running_read(&info.id.to_string(), info.oid);
+            capture.announce_read(
+                &table,
+                &info,
+                running.unwrap_or(if is_first { Reading::First } else { Reading::Resend }),
+            );
         }
         let filter = self.filters.remove(&info.oid);
         let has_open_policy = self.with_open_policy.contains(&info.oid);

@@ -10,6 +10,7 @@
 mod boundary;
 mod chores;
 pub(super) mod feedback;
+mod findings;
 mod frame_copier;
 mod grouping;
 pub(super) mod mirror;
@@ -26,6 +27,7 @@ pub(super) mod throttle;
 
 use self::{
     chores::{Chore, ROUND},
+    findings::Findings,
     frame_copier::FrameCopier,
     grouping::Grouping,
     mirror::Mirror,
@@ -99,6 +101,7 @@ pub(crate) struct Stream {
     mirror: Option<Mirror>,
     /// The state of `snapshot.new.tables=reload`.
     joins: Option<Joins>,
+    findings: Findings,
     overlap: Overlap,
     commits: PendingCommits,
     reads: Reads,
@@ -167,6 +170,7 @@ impl Stream {
             relabeled_at: None,
             mirror: capture.config.preset.is_mirror().then(Mirror::default),
             joins: capture.config.resyncs_new_tables().then(Joins::default),
+            findings: Findings::default(),
             overlap: Overlap::new(capture.ledger.covered.as_ref()),
             commits,
             reads,
@@ -348,6 +352,7 @@ impl Stream {
         self.transactions.reached(end);
         self.capture.incomplete.reached(end);
         self.names.reached = self.names.reached.max(end);
+        self.findings.reached = self.findings.reached.max(end);
         if let Some(mirror) = &mut self.mirror {
             mirror.reached = mirror.reached.max(end);
         }
@@ -610,6 +615,7 @@ impl Stream {
             Chore::Joins if between => {
                 self.commands.extend(self.joins.as_mut().and_then(|joins| joins.work(&mut self.capture, now)));
             }
+            Chore::Findings if between => self.commands.extend(self.findings.work(&mut self.capture)),
             Chore::Reads if between => {
                 let moment = self.moment();
                 self.commands.extend(self.reads.work(&mut self.capture, &self.commits, moment, now));
@@ -673,7 +679,7 @@ impl Stream {
                 }
 
                 if let Some(delivery) = &ahead {
-                    capture.ledger.refills.observe(&delivery.records);
+                    capture.observe(&delivery.records);
                 }
                 Vec::from_iter(ahead.map(|delivery| Command::DeliverAhead(Box::new(delivery))))
             }
@@ -696,8 +702,10 @@ impl Stream {
                 let members = self.names.listed(capture, members);
                 self.reads.members_listed(capture, &members, now);
                 let scheduler = &mut self.reads.scheduler;
-                Vec::from_iter(self.joins.as_mut().and_then(|joins| joins.listed(capture, scheduler, &members, now)))
+                let joining = self.joins.as_mut().and_then(|joins| joins.listed(capture, scheduler, &members, now));
+                joining.into_iter().chain(self.findings.listed(capture, &members)).collect()
             }
+            Response::Outlines(outlines, until) => vec![self.findings.outlined(outlines, until)],
             Response::Writers(until) => {
                 if let Some(joins) = &mut self.joins {
                     joins.writers_checked(&mut self.reads.scheduler, until, now);

@@ -62,7 +62,6 @@ impl Prober {
 
     fn report_change_log(&mut self, settings: &Settings, shared: &Shared) {
         let Some((lsn, loaded)) = shared.stored_loads().clone() else { return };
-        let is_settled = settings.table_changes.is_settled();
 
         let is_read = |member: &&Member| {
             loaded.members.contains(&member.token)
@@ -71,6 +70,8 @@ impl Prober {
         };
         let members = shared.members();
         let read = members.iter().filter(is_read).map(|member| member.name.as_str()).collect();
+        let is_settled = !settings.table_changes.owes_announcement(&read) && settings.table_changes.is_settled();
+
         shared.progress.set_unread(UnreadTables::Named(settings.table_changes.captured_except(&read)));
         shared.progress.stored(lsn);
 

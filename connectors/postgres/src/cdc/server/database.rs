@@ -18,10 +18,11 @@ use crate::{
     pattern::Patterns,
     pgoutput::{Relation, Transcoder},
     preparation::{Access, Alteration},
-    table::Table,
+    table::{Table, outline},
     table_reports::transaction,
 };
 use levada_connector_api::{ErrorKind, Remedy};
+use levada_table_sync::Outline;
 use std::{
     collections::{HashMap, HashSet},
     time::Duration,
@@ -214,6 +215,18 @@ impl<'a> Database<'a> {
         let relation = planner.relation_to_read(info);
         self.load_types(&relation, planner).await?;
         Ok(planner.table_to_read(info))
+    }
+
+    /// The outlines of those of these tables that still exist and can be read. A scan has given the filters their names.
+    pub(crate) async fn outlines(&self, oids: &[u32], planner: &mut Planner) -> Result<Vec<Outline>> {
+        let mut outlines = Vec::new();
+        for info in self.published_definitions(oids).await? {
+            let table = self.plan_observed(&info, planner).await?;
+            if !table.is_undecided() {
+                outlines.push(outline(&table, Some(&info), &planner.types));
+            }
+        }
+        Ok(outlines)
     }
 
     /// The catalog's view and the plan of each of these tables that still exists.

@@ -9,6 +9,7 @@ use crate::{
     error::Result,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind};
+use levada_connector_debezium::announcements::read_marking;
 use levada_table_sync::resync_remedy;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
@@ -47,6 +48,15 @@ impl<'a> Context<'a> {
     /// Waits until a deadline of the machine.
     pub(crate) async fn sleep_until(&self, deadline: Duration) {
         tokio::time::sleep(deadline.saturating_sub(self.elapsed())).await;
+    }
+
+    /// Asks the worker what a change log may write now.
+    pub(super) fn update_marking(&self, capture: &mut Capture) {
+        let Settings { config, context, table_changes, .. } = self.settings;
+        if config.preset.is_changes() {
+            capture.announcements.announcer.set_marking(read_marking(&**context));
+            table_changes.set_announcing(capture.announcements.announcer.is_enabled());
+        }
     }
 
     /// Forwards the machine's notices.

@@ -62,6 +62,9 @@ async fn read(settings: &Settings, shared: &Shared, restart: Restart, opened_at:
         settings.context.task(),
         &settings.run_id,
     );
+    capture.announcements.attach(settings.table_changes.shared_histories());
+    around.update_marking(&mut capture);
+
     catalog::observe_names(&database.sql, &settings.filters, None).await?;
     catalog::load_types(&database.sql, &mut capture.planner.types).await?;
     stall_probe::clear(&settings.problems);

@@ -211,6 +211,11 @@ impl Driver<'_> {
                 self.signal_file.forget().map_err(|error| crate::error::Error::Setup(error.to_string()))?;
             }
             Command::ListMembers => {
+                self.around.update_marking(&mut self.machine.capture);
+                if self.machine.capture.announcements.with(|announcer, histories| announcer.awaits_scan(histories)) {
+                    self.around.settings.table_changes.request_scan();
+                }
+
                 self.machine.capture.exposed_tables = self.around.settings.table_changes.exposed_tables();
                 let members = self.around.settings.table_changes.with_histories(shared.members());
                 return Ok(Some(Response::Members(members)));
@@ -342,6 +347,11 @@ async fn run_query(
                 scan.until = Some(database.end_of_log().await?.0);
             }
             Response::Names(scan)
+        }
+        Query::Outlines(oids) => {
+            database.reconnect_if_closed().await?;
+            let outlines = Box::pin(database.outlines(&oids, planner)).await?;
+            Response::Outlines(outlines, database.end_of_log().await?.0)
         }
         Query::Captured => {
             // A snapshot was requested. The changes that it corrects must be recorded before it, to count as corrected.

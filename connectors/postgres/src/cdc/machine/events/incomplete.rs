@@ -599,6 +599,7 @@ impl IncompleteRows {
             records,
             table_schemas: Vec::new(),
             copies: Vec::new(),
+            announced: Vec::new(),
             offset: None,
             boundary: None,
             has_uncovered_changes: true,

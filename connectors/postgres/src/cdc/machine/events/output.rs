@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, Header, SourceOffset, packed::PolledRecord};
 use levada_connector_debezium::progress::Copying;
-use levada_table_sync::{RestoreSuspicion, StreamEvent, consistency::Boundary};
+use levada_table_sync::{RestoreSuspicion, StreamEvent, consistency::Boundary, history::Announced};
 
 /// The size of a full batch. It is small, so that the records are still in the CPU caches when the task's thread takes
 /// them.
@@ -27,6 +27,8 @@ pub(crate) struct Delivery {
     pub table_schemas: Vec<(u32, SourceOffset)>,
     /// The copies of a mirror that have changed up to `offset`, by table name.
     pub copies: Vec<(String, SourceOffset)>,
+    /// What the topics of a change log have been told up to `offset`, by table name.
+    pub announced: Vec<(String, Announced)>,
     /// The offset after the last record, and the position that it stores.
     pub offset: Option<(SourceOffset, Box<Position>)>,
     /// Set if that offset lies between two transactions, with `consistency=transaction`.

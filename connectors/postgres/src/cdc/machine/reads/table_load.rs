@@ -14,7 +14,7 @@ use crate::{
     table::{Table, with_text_for},
 };
 use levada_connector_api::{Bytes, Schema};
-use levada_connector_debezium::progress::TableProgress;
+use levada_connector_debezium::{announcements::Reading, progress::TableProgress};
 use levada_table_sync::source::reader::{PartId, StreamedKeys};
 use std::{
     mem,
@@ -104,10 +104,15 @@ impl TableLoad {
         let may_have_rows = ledger.members.use_name(name) || config.preset.replaces_targets;
         // Without a key, consumers could not tell which of the rows they already have from events.
         let adds_to_events = self.division.is_some() && ledger.members.load(oid) == Some(&Load::First);
-        if may_have_rows && !adds_to_events {
-            if !capture.output.emitter.skips("t") {
-                capture.begin_refill(&plan.source.table, &plan.moment);
-            }
+        let replaces_rows = may_have_rows && !adds_to_events;
+
+        if replaces_rows && !capture.output.emitter.skips("t") {
+            capture.begin_refill(&plan.source.table, &plan.source.info, &plan.moment);
+        } else {
+            let reading = if replaces_rows { Reading::Resend } else { Reading::First };
+            capture.announce_read(&plan.source.table, &plan.source.info, reading);
+        }
+        if replaces_rows {
             streamed_keys.watch(name);
         }
 

@@ -1,6 +1,9 @@
 //! The state that lives as long as a reader. The start initializes it, and the snapshot and the stream use its parts.
 
-use super::{ledger::SourceProgress, start_plan::StartPlan, table_schemas::TableSchemas, tables::Method};
+use super::{
+    announcements::Announcements, ledger::SourceProgress, start_plan::StartPlan, table_schemas::TableSchemas,
+    tables::Method,
+};
 use crate::{
     catalog::{TableId, TableInfo},
     cdc::machine::events::{
@@ -15,16 +18,18 @@ use crate::{
     naming::Naming,
     offset::{MirrorProgress, Position},
     signal::TableRequest,
-    table::{Builder, Table},
+    table::{Builder, Table, outline},
 };
-use levada_connector_api::{Config, cluster::Cluster};
+use levada_connector_api::{Config, SourceRecord, cluster::Cluster, packed::PolledRecord};
 use levada_connector_debezium::{
+    announcements::{Announcer, Reading},
     config::allows_at_least_once,
     load::load_limits,
     record_limit::RecordLimits,
-    refills::{Refills, marks_refills},
+    refills::Refills,
 };
 use levada_table_sync::{
+    Histories, Outline,
     consistency::config::{commit_interval, has_transforms},
     source::{is_successor, reader::Limits, scheduler::Purpose},
 };
@@ -60,8 +65,8 @@ pub(crate) struct Capture {
     pub(crate) copies_keep_values: bool,
     /// The limits of the reads, if the members of the publication are loaded beside the stream.
     pub(crate) load_limits: Option<Limits>,
-    /// Whether the consumers are told where a refill begins and ends.
-    marks_refills: bool,
+    /// What the topics of a change log are told about their tables.
+    pub(crate) announcements: Announcements,
     /// The tables whose consumers show values that a later rule hides. The shell sets them before any read can begin.
     pub(crate) exposed_tables: BTreeSet<String>,
     /// The least time between two commits of the worker, if it paces them.
@@ -109,7 +114,7 @@ impl Capture {
         Self {
             config: config.clone(),
             load_limits: if can_load(config, raw) { load_limits(raw, &config.snapshot, &config.events) } else { None },
-            marks_refills: marks_refills(raw),
+            announcements: Announcements::new(config, naming.clone()),
             exposed_tables: BTreeSet::new(),
             commit_interval: commit_interval(raw),
             is_at_least_once: allows_at_least_once(raw),
@@ -207,11 +212,45 @@ impl Capture {
         (members.is_reading() && tables.whole_count() == 1).then_some(table.table.as_str())
     }
 
+    /// Adds the announcement that has to precede a change with a new plan, if any.
+    pub(crate) fn announce_change(&mut self, table: &Table, info: Option<&TableInfo>) {
+        let reading = self.ledger.running_read(&table.id.to_string(), table.oid).unwrap_or(Reading::Done);
+        self.announce(table, info, |announcer, histories, outline| {
+            announcer.before_change(histories, outline, reading)
+        });
+    }
+
+    /// Adds the announcement that has to precede a read without a truncation, if any.
+    pub(crate) fn announce_read(&mut self, table: &Table, info: &TableInfo, reading: Reading) {
+        self.announce(table, Some(info), |announcer, histories, outline| {
+            announcer.before_read(histories, outline, reading)
+        });
+    }
+
+    fn announce(
+        &mut self,
+        table: &Table,
+        info: Option<&TableInfo>,
+        decide: impl FnOnce(&mut Announcer, &Histories, &Outline) -> Option<SourceRecord>,
+    ) {
+        // The signal table has no history that could store what its topic was told.
+        if !self.config.preset.is_changes() || self.config.signal_table().as_ref() == Some(&table.id) {
+            return;
+        }
+
+        let outline = outline(table, info, &self.planner.types);
+        let record = self.announcements.with(|announcer, histories| decide(announcer, histories, &outline));
+        self.output.batch.records.extend(record.map(Into::into));
+    }
+
     /// Adds the truncation that precedes a read of all rows. That of a new mask takes effect at once (invariant 16).
-    pub(crate) fn begin_refill(&mut self, table: &Table, moment: &EventTime) {
+    pub(crate) fn begin_refill(&mut self, table: &Table, info: &TableInfo, moment: &EventTime) {
+        self.announce(table, Some(info), Announcer::before_resync);
+
         let name = table.id.to_string();
-        let keeps_old_rows =
-            self.marks_refills && !self.output.emitter.skips("t") && !self.exposed_tables.contains(&name);
+        let keeps_old_rows = self.announcements.announcer.marks_refills()
+            && !self.output.emitter.skips("t")
+            && !self.exposed_tables.contains(&name);
 
         let mark = self.ledger.refills.begin(&name, keeps_old_rows);
         self.output.truncate_for_read(table, moment, mark);
@@ -247,13 +286,14 @@ impl Capture {
         let batch = std::mem::take(&mut self.output.batch);
         self.output.batch.records.reserve(batch.records.len());
 
-        self.ledger.refills.observe(&batch.records);
+        self.observe(&batch.records);
         if let Some(position) = &mut position {
             position.refills.clone_from(&self.ledger.refills);
         }
 
         let mut offset = position.map(|position| (position.to_offset(), Box::new(position)));
         let table_schemas = self.table_schemas.take_unstored();
+        let announced = if offset.is_some() { self.announcements.announcer.take_unstored() } else { Vec::new() };
         if let Some(((offset, _), id)) = offset.as_mut().zip(self.ledger.repaired.as_deref()) {
             offset.insert(REPAIRED.to_owned(), id.into());
         }
@@ -262,11 +302,21 @@ impl Capture {
             records: batch.records,
             table_schemas,
             copies,
+            announced,
             offset,
             boundary: None,
             has_uncovered_changes: false,
             bytes: batch.bytes,
         })
+    }
+
+    /// Called with all records that are delivered, before the offset after them is taken.
+    pub(crate) fn observe(&mut self, records: &[PolledRecord]) {
+        self.ledger.refills.observe(records);
+
+        if self.config.preset.is_changes() {
+            self.announcements.with(|announcer, histories| announcer.observe(histories, records));
+        }
     }
 
     /// Takes a timeline that the server has reached, as a standby does at a promotion. Further offsets name it.

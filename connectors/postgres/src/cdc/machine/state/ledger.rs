@@ -8,10 +8,10 @@ use crate::{
     cdc::machine::now::WallTime,
     event::{EventTime, SnapshotMark, TransactionCount},
     lsn::Lsn,
-    offset::{Covered, DeniedRead, LogPosition, Position, Resume, Resync},
+    offset::{Covered, DeniedRead, Load, LogPosition, Position, Resume, Resync},
     table_schema::Origin,
 };
-use levada_connector_debezium::refills::Refills;
+use levada_connector_debezium::{announcements::Reading, refills::Refills};
 use levada_table_sync::source::scheduler::Purpose;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -148,6 +148,19 @@ impl SourceProgress {
         self.refills.settle();
         self.refills.retain(|name| present.iter().any(|member| member.name == name));
         self.members.request(self.refills.open().cloned());
+    }
+
+    /// The state of a table that has a refill or a load, or is in the first snapshot.
+    pub(crate) fn running_read(&self, name: &str, oid: u32) -> Option<Reading> {
+        if self.refills.is_open(name) {
+            return Some(Reading::Refill);
+        }
+
+        match self.members.load(oid) {
+            Some(Load::Replacing) => Some(Reading::Awaited),
+            Some(_) => Some(Reading::First),
+            None => self.is_in_snapshot().then_some(Reading::First),
+        }
     }
 
     /// Withholds a member, if the source reads those that join. It counts as unread from now on, also after a restart.

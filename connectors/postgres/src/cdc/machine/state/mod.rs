@@ -1,5 +1,6 @@
 //! What the start, the snapshot and the stream share, and what a restart needs to know.
 
+pub(super) mod announcements;
 pub(super) mod capture;
 pub(super) mod commits;
 pub(super) mod ledger;

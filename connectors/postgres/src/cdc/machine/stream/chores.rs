@@ -11,6 +11,7 @@ pub(super) enum Chore {
     Mirror,
     Names,
     Joins,
+    Findings,
     Rows,
     Reads,
 }
@@ -25,6 +26,7 @@ pub(super) const ROUND: &[Chore] = &[
     Chore::Mirror,
     Chore::Names,
     Chore::Joins,
+    Chore::Findings,
     Chore::Rows,
     Chore::Reads,
 ];

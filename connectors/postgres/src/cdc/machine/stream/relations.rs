@@ -73,6 +73,11 @@ impl Relations {
         table.ok_or_else(|| Error::Protocol("a row of a table that it did not announce".to_owned()))
     }
 
+    /// The catalog's entry from which a table was planned.
+    pub(super) fn info(&self, oid: u32) -> Option<&TableInfo> {
+        self.sources.get(&oid)?.1.as_ref()
+    }
+
     /// Takes a change of a table. Before a partition's first row, the server announces its table and then the partition,
     /// which may be dropped before any scan sees it.
     pub(super) fn note_partition(&mut self, capture: &mut Capture, oid: u32, is_row: bool) {

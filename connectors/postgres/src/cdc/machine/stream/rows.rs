@@ -176,6 +176,13 @@ impl Stream {
         }
     }
 
+    /// Tells the topic of a change log about a plan, before its first event.
+    fn announce_plan(&mut self, oid: u32, table: &Table) {
+        if self.capture.announcements.announcer.is_unchecked(&table.topic, &table.value_schema) {
+            self.capture.announce_change(table, self.relations.info(oid));
+        }
+    }
+
     /// Emits the events of a change. A mirror sends a column as text once it has a value that its schema cannot hold. If
     /// that does not help, only this table stops: its resynchronization fails on the same row, and reports it.
     fn emit(
@@ -189,10 +196,12 @@ impl Stream {
         let records = self.capture.output.batch.records.len();
         let bytes = self.capture.output.batch.bytes;
 
+        self.announce_plan(oid, &table);
         while let Err(error) = change.emit(&mut self.capture, &table, owner, moment) {
             let Some((mirror, own)) = self.mirror.as_mut().zip(table.mirrored.as_ref()) else {
                 if let Some(relaxed) = self.relations.relax(&self.capture, oid, &error) {
                     table = relaxed;
+                    self.announce_plan(oid, &table);
                     continue;
                 }
                 return self.capture.output.bad_row_of(&table.id, RowOrigin::Stream, &error);

@@ -78,7 +78,7 @@ impl Signals {
         let mut commands = Vec::new();
 
         while let Some(effect) = self.executor.next_effect() {
-            let Capture { ledger, output, .. } = &mut *capture;
+            let Capture { announcements, ledger, output, .. } = &mut *capture;
             match effect {
                 SignalEffect::ListTables => commands.push(Command::Query(Query::Captured)),
                 SignalEffect::ReadInChunks(tables) => ledger.tables.request_in_chunks(tables),
@@ -102,6 +102,9 @@ impl Signals {
                 SignalEffect::Repair(id, repair) => reads.chunks.repairs.push(id, repair),
                 SignalEffect::Scan(position) => ledger.awaited_scan = ledger.awaited_scan.max(position),
                 SignalEffect::SuspectRestore(suspicion) => output.notices.push(Notice::SuspectedRestore(suspicion)),
+                SignalEffect::EndRepair(end) => {
+                    announcements.with(|announcer, histories| announcer.repair_ended(histories, end));
+                }
                 SignalEffect::Inform(text) => output.inform(text),
                 SignalEffect::Warn(text) => output.warn(text),
                 SignalEffect::Report(reports) => output.notices.push(Notice::Problems("signals", reports)),

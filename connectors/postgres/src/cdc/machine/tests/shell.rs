@@ -550,6 +550,7 @@ impl Shell<'_> {
                 let scan = NameScan::new(snapshot(&self.server.view()), used, all_tables().collect());
                 Response::Names(NameScan { until: (!scan.outdated.is_empty()).then_some(self.server.lsn), ..scan })
             }
+            Query::Outlines(_) => Response::Outlines(Vec::new(), self.server.lsn),
             Query::Captured => Response::Captured(captured(capture)),
             Query::RestrictedTables => Response::RestrictedTables(Vec::new()),
             Query::Xmin => Response::Xmin(Some(self.server.view().xmin as i64)),
