@@ -13,6 +13,7 @@ use crate::{
 };
 use levada_connector_api::{Config, Diagnostic, Gauge, Remedy, SourceTaskContext, TaskSignal};
 use levada_connector_debezium::{
+    announcements::read_marking,
     ineffective::RulePatterns,
     progress::{LogState, ProgressTracker},
     signal::SignalFile,
@@ -143,7 +144,8 @@ impl Shell {
             let facts = server::facts(&server, &mut control, config.streams()).await?;
             report_server(&settings.progress, &server, &mut control).await?;
 
-            let machine = Machine::new(config, raw, origin, &facts, &restart)?;
+            let mut machine = Machine::new(config, raw, origin, &facts, &restart)?;
+            machine.set_marking(read_marking(&*settings.context));
             settings.problems.set("rules", check_new_rules(raw, machine.scope(), &mut control).await?);
             Ok((machine, Arc::new(server), control))
         };
@@ -396,6 +398,8 @@ impl Shell {
                 machine.prepared_found(&xid, settings.watched("the rows of an XA transaction", search).await?)?;
             }
             Command::FetchSignals(Channel::Worker) => {
+                machine.set_marking(read_marking(&*settings.context));
+
                 let mut inbox = settings.inbox.lock().unwrap_or_else(PoisonError::into_inner);
                 if inbox.is_empty() {
                     *inbox = settings.context.take_signals();

@@ -8,6 +8,7 @@
 mod affected;
 mod cascade;
 mod lineage;
+mod outline;
 mod shape;
 mod tracker;
 

@@ -4,6 +4,7 @@
 use super::{
     cascade::{self, Reference, Trigger},
     lineage::{BinaryType, EarlyChange, Lineage, Lineages},
+    outline::{event_key, outline, row_key},
 };
 use crate::{
     binlog::{Alteration, TableName},
@@ -20,7 +21,8 @@ use levada_connector_debezium::{
 use levada_table_format::records::ResyncMark;
 use levada_table_sync as cdc;
 use levada_table_sync::{
-    Continuity, Examination, Fact, Histories, RowSchemas, Scan, StreamEvent, Unlogged,
+    Continuity, Fact, Histories, Outline, Scan, StreamEvent, Unlogged,
+    history::Announced,
     source::{Copies, Layout, LayoutColumn, Observation, Phase, SeenTable, TableCopy},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,8 +50,6 @@ pub(crate) struct Tracker {
     seen: BTreeMap<TableName, SeenTable>,
     /// The ids of those that had no rows then.
     empty: BTreeSet<u64>,
-    /// What the histories get with the next complete scan.
-    contents: BTreeMap<String, Examination>,
     prefix: String,
     replaces_targets: bool,
     reads_new_tables: bool,
@@ -88,12 +88,12 @@ impl Tracker {
                 Histories::load(histories(prefix, offsets))
                     .archiving(config.preset.archives_partitions)
                     .of_change_log(config.snapshot.resyncs_new_tables())
+                    .announcing(config.preset.is_changes())
                     .with_types(TYPE_RULES)
             },
             lineages: Lineages::load(offsets.iter().filter_map(lineage)),
             seen: BTreeMap::new(),
             empty: BTreeSet::new(),
-            contents: BTreeMap::new(),
             prefix: prefix.clone(),
             replaces_targets: config.preset.replaces_targets,
             reads_new_tables: config.snapshot.new_tables != "off",
@@ -111,6 +111,20 @@ impl Tracker {
         let histories = histories.into_iter().map(|(name, offset)| (history_partition(prefix, name), offset));
         let lineages = self.lineages.take_unstored().into_iter();
         lineages.map(|(name, offset)| (lineage_partition(prefix, name), offset)).chain(histories).collect()
+    }
+
+    pub(crate) fn histories(&self) -> &Histories {
+        &self.histories
+    }
+
+    /// See [`Histories::store_announced`].
+    pub(crate) fn store_announced(&mut self, states: Vec<(String, Announced)>) {
+        self.histories.store_announced(states);
+    }
+
+    /// What a plan says about its table at the stream's position.
+    pub(crate) fn outline(&self, table: &Table) -> Outline {
+        outline(table, self.lineages.get(&table.table_name()))
     }
 
     /// Whether the consumers of a table show values that a later rule hides. `table` is `database.table`.
@@ -387,10 +401,9 @@ impl Tracker {
         self.seen.insert(name, seen);
     }
 
-    /// Takes whether a described table of a change log certainly has no rows.
-    pub(crate) fn note_contents(&mut self, table: &Table, is_empty: bool) {
-        let schemas = RowSchemas::new(&table.value_schema, table.key_schema().as_deref());
-        self.contents.insert(table.name.clone(), Examination { has_rows: is_empty.then_some(false), schemas });
+    /// Makes the next scan describe the tables with these qualified names again.
+    pub(crate) fn forget_named(&mut self, tables: &BTreeSet<String>) {
+        self.seen.retain(|name, _| !tables.contains(&name.to_string()));
     }
 
     /// Makes the next scan describe a table again.
@@ -479,9 +492,6 @@ impl Tracker {
             }
             self.histories.begin_scan();
             self.histories.observe(&tables, &empty, scan.is_selected, now_ms);
-            for (name, contents) in std::mem::take(&mut self.contents) {
-                self.histories.note_contents(&name, contents, now_ms);
-            }
             for (name, early) in early_changes {
                 self.histories.streamed(&name, StreamEvent::Unlogged(early.cause()), now_ms);
             }
@@ -517,21 +527,11 @@ fn column_names(table: &Table) -> Vec<&str> {
     table.visible_columns().map(|(_, column)| column.name.as_str()).collect()
 }
 
-fn event_key(table: &Table) -> impl Iterator<Item = &Column> {
-    let is_key = |index: &usize| table.key.as_ref().is_some_and(|(_, key)| key.contains(index));
-    table.visible_columns().filter(move |(index, _)| is_key(index)).map(|(_, column)| column)
-}
-
 /// How the events of a plan are written.
 fn facts(table: &Table) -> Vec<Fact> {
-    let mut key = BTreeSet::new();
-    if event_key(table).all(|column| !column.nullable) {
-        key.extend(event_key(table).map(|column| column.name.clone()));
-    }
-
     let sent = table.visible_columns().filter(|(index, _)| table.field_of(*index).is_some());
     let fact = |column: &Column| Fact::Column(column.name.clone(), (type_id(column), type_modifier(column, None)));
-    sent.map(|(_, column)| fact(column)).chain([Fact::Key(key)]).collect()
+    sent.map(|(_, column)| fact(column)).chain([row_key(table)]).collect()
 }
 
 /// A table in the terms of the histories and the copies. A mirror's key must reach its sink unchanged.

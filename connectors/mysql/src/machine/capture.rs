@@ -9,22 +9,27 @@ use crate::{
     config::SourceConfig,
     error::{Error, Result},
     event::{Emitter, EventTime, Origin, SchemaChanges},
-    offset::Offset,
+    offset::{Offset, WholeReads},
     table::{Definition, Planner, Table},
 };
-use levada_connector_api::{Bytes, Config, Diagnostic, SourceOffset, SourcePartition, Str, packed::PolledRecord};
+use levada_connector_api::{
+    Bytes, Config, Diagnostic, SourceOffset, SourcePartition, SourceRecord, Str, packed::PolledRecord,
+};
 use levada_connector_debezium::{
+    announcements::{Announcer, Reading},
     config::{FailureMode, GuardrailAction},
     envelope::SnapshotMark,
     incremental::IncrementalProgress,
     load::load_limits,
+    naming::Naming,
     progress::Copying,
     record_limit::RecordLimits,
-    refills::{Refills, marks_refills},
+    refills::Refills,
     repair::Repairs,
+    signal::TableRequest,
 };
 use levada_table_sync::{
-    StreamEvent,
+    Histories, Outline, StreamEvent,
     consistency::Boundary,
     source::reader::{Limits, StreamedKeys},
 };
@@ -96,8 +101,8 @@ pub(super) struct Capture {
     pub history: History,
     /// The limits of the reads, if tables are loaded beside the stream.
     pub load_limits: Option<Limits>,
-    /// Whether the consumers are told where a refill begins and ends.
-    marks_refills: bool,
+    /// What the topics of a change log are told about their tables.
+    pub announcer: Announcer,
     pub streamed_keys: StreamedKeys,
     /// The plans that a view has made for the waiting loads, by table. Each saves the part that only describes it.
     pub load_plans: HashMap<String, Table>,
@@ -149,6 +154,9 @@ impl Capture {
 
         let emitter = Emitter::new(config, origin);
         let (source, transaction) = (Arc::clone(&emitter.source_schema), Arc::clone(&emitter.schemas.transaction));
+        let can_hold = config.snapshot.resyncs_new_tables() && !emitter.skips("t");
+        let announcer =
+            Announcer::new(Naming::new(&config.capture, &config.events), config.preset.is_changes(), can_hold);
         let query = |table: &String| {
             Some((
                 table.trim().to_owned(),
@@ -172,7 +180,7 @@ impl Capture {
             changes: 0,
             history,
             load_limits: load_limits(raw, &config.snapshot, &config.events),
-            marks_refills: marks_refills(raw),
+            announcer,
             streamed_keys,
             load_plans: HashMap::new(),
             repairs: Repairs::default(),
@@ -205,14 +213,46 @@ impl Capture {
         self.notices.push(Notice::Info(text));
     }
 
+    /// Emits the announcement that has to precede a change with this plan, if any.
+    pub(super) fn announce_change(&mut self, table: &Table) {
+        if self.announcer.is_unchecked(&table.topic, &table.value_schema) {
+            let reading = reading(&self.offset, &table.name, true);
+            self.announce(table, |announcer, histories, outline| announcer.before_change(histories, outline, reading));
+        }
+    }
+
+    /// Emits the announcement that has to precede a read without a truncation, if any.
+    pub(super) fn announce_read(&mut self, table: &Table, is_first: bool) {
+        let reading = if is_first { Reading::First } else { reading(&self.offset, &table.name, true) };
+        self.announce(table, |announcer, histories, outline| announcer.before_read(histories, outline, reading));
+    }
+
+    fn announce(
+        &mut self,
+        table: &Table,
+        decide: impl FnOnce(&mut Announcer, &Histories, &Outline) -> Option<SourceRecord>,
+    ) {
+        // The signal table has no history that could store what its topic was told.
+        if !self.history.is_change_log || self.planner.scope.is_signal_table(&table.name) {
+            return;
+        }
+
+        let tracker = &self.history.tracker;
+        if let Some(record) = decide(&mut self.announcer, tracker.histories(), &tracker.outline(table)) {
+            self.emitter.batch.push(record);
+        }
+    }
+
     /// Emits the truncation that precedes a read of all rows. That of a new mask takes effect at once (invariant 16).
     pub(super) fn begin_refill(&mut self, table: &Table, moment: &EventTime) {
+        self.announce(table, Announcer::before_resync);
+
         // The snapshot at a start precedes the scan that would show whether a rule is new.
         let is_unscanned = self.offset.initial.is_some() && !self.history.has_observed;
         let is_exposed = self.history.tracker.has_exposed_rows(&table.name)
             || (is_unscanned && self.planner.scope.filters.redaction.hides(table.table_name().parts()));
 
-        let keeps_old_rows = self.marks_refills && !is_exposed;
+        let keeps_old_rows = self.announcer.marks_refills() && !is_exposed;
         let mark = self.offset.refills.begin(&table.name, keeps_old_rows);
         self.emitter.truncate(table, self.emitter.source(moment, table), mark);
 
@@ -354,5 +394,27 @@ impl Capture {
             }
         }
         Ok(())
+    }
+}
+
+/// How far a table has been read. `is_in_snapshots` says that the configuration lets snapshots read it.
+pub(super) fn reading(offset: &Offset, table: &str, is_in_snapshots: bool) -> Reading {
+    let is_named = |request: &TableRequest| request.table == table;
+    let is_awaited = |queue: &WholeReads| queue.rest_from.is_some() || queue.tables.iter().any(is_named);
+    let is_first = offset.initial.as_ref().is_some_and(|queue| !queue.truncates_all && !queue.omits_rows);
+    let load = offset.loads.values().find(|load| load.table == table);
+
+    if offset.refills.is_open(table) {
+        Reading::Refill
+    } else if is_first || load.is_some_and(|load| !load.is_trial) {
+        Reading::First
+    } else if load.is_some() || offset.initial.is_some() || offset.blocking.as_ref().is_some_and(is_awaited) {
+        Reading::Awaited
+    } else if offset.incremental.tables.iter().any(is_named) {
+        Reading::Resend
+    } else if is_in_snapshots {
+        Reading::Done
+    } else {
+        Reading::Never
     }
 }

@@ -192,6 +192,9 @@ impl Changes {
         if !mirror::knows_limit(&table, rows.size(), capture) {
             return Ok(false);
         }
+        if is_emitted {
+            capture.announce_change(&table);
+        }
         if *taken == 0 {
             capture.emitter.batch.bytes += rows.size();
         }

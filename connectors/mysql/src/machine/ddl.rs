@@ -144,6 +144,7 @@ fn truncate(name: &TableName, moment: &EventTime, capture: &mut Capture) -> Resu
         }
     };
     capture.emitter.truncate(table, capture.emitter.source(moment, table), Vec::new());
+    capture.announcer.truncated(capture.history.tracker.histories(), &table.name);
     capture.changes += 1;
     Ok(())
 }

@@ -6,7 +6,7 @@ use crate::{
 };
 use levada_connector_api::{SourceOffset, verify::StoredOffsets};
 use levada_connector_debezium::offset::{Resync, histories};
-use levada_table_sync::{Continuity, Histories, UnreadTables, source::Phase};
+use levada_table_sync::{Continuity, Histories, Outline, UnreadTables, source::Phase};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -71,6 +71,10 @@ pub(super) struct History {
     /// The earliest time for the next report of a change that was logged as a statement.
     pub statements_at: Duration,
     pub held: Option<Box<CatalogScan>>,
+    /// The tables of a change log that scans have described since the last complete one, by their qualified names.
+    pub outlines: BTreeMap<String, Outline>,
+    /// When the announcements are checked next.
+    pub announce_at: Duration,
     /// The position of the last statement that has changed a table.
     pub changed_at: LogPosition,
     /// The position of the last statement that has created, renamed or dropped any table, captured or not.
@@ -109,6 +113,8 @@ impl History {
             refresh_at: Duration::ZERO,
             statements_at: Duration::ZERO,
             held: None,
+            outlines: BTreeMap::new(),
+            announce_at: Duration::ZERO,
             changed_at: LogPosition::default(),
             named_at: LogPosition::default(),
             names: None,

@@ -14,12 +14,14 @@
 //! | [`identities`], [`scans`], [`cascades`], [`lookback`] | find the changes of tables that have no row events |
 //! | [`mirror`] | with `preset=mirror`, routes rows to the tables' copies |
 //! | [`loads`] | with `preset=changes`, takes the tables with a key from a snapshot, to read them beside the stream |
+//! | [`announcements`] | with `preset=changes`, announces what scans have found |
 //! | [`signals`] | applies the effects of the shared `SignalExecutor` |
 //!
 //! These invariants hold at every step:
 //! - An offset covers exactly the events that were delivered before it (invariant 7).
 //! - After any number of restarts, the last event of each row is the row's last state.
 
+mod announcements;
 mod capture;
 mod cascades;
 mod changes;

@@ -5,6 +5,7 @@
 //! seen by two scans.
 
 use super::{
+    announcements,
     capture::{Capture, Notice},
     command::{CatalogScan, Command, ScanRequest},
     mirror, read_requests,
@@ -54,6 +55,7 @@ pub(super) fn step(capture: &mut Capture, is_located: bool, is_placing: bool, no
     }
     if history.needed.is_none() {
         capture.commands.extend(history.cascades.report(&mut history.tracker, now).then_some(Command::Deliver));
+        announcements::step(capture, now);
         return Ok(());
     }
     // A snapshot of all tables follows, so the present is the baseline. A mirror's snapshot reads no rows, and comes first.
@@ -167,8 +169,8 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
         let parts = scan.indexes.get(&table.table_name());
         seen.indexes = parts.map(|parts| numbered_indexes(parts, &table.columns, &seen.layout));
         mirror::follow(&mut table, &seen, capture)?;
-        if capture.config.preset.is_changes() {
-            capture.history.tracker.note_contents(&table, is_empty);
+        if capture.announcer.is_enabled() {
+            capture.history.outlines.insert(table.name.clone(), capture.history.tracker.outline(&table));
         }
 
         // Rows may have been removed without events while no task ran.
@@ -211,6 +213,7 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
         if !capture.offset.has_whole_reads() {
             capture.offset.refills.retain(|table| capture.history.estimates.contains_key(table));
         }
+        announcements::announce(capture);
     }
     Ok(())
 }

@@ -109,6 +109,9 @@ impl Signals {
                     let now_ms = capture.now_ms();
                     capture.history.tracker.take_suspicion(&suspicion, now_ms);
                 }
+                SignalEffect::EndRepair(end) => {
+                    capture.announcer.repair_ended(capture.history.tracker.histories(), end);
+                }
                 SignalEffect::Inform(text) => capture.inform(text),
                 SignalEffect::Warn(text) => capture.warn(text),
                 SignalEffect::Report(reports) => capture.notices.push(Notice::Problems("signals", reports)),

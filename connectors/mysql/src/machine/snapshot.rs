@@ -204,7 +204,12 @@ impl Snapshot {
             return Ok(());
         }
 
-        if replaces_rows && !capture.emitter.skips("t") {
+        let truncates = replaces_rows && !capture.emitter.skips("t");
+        if !truncates && self.queue(capture).last.is_none() {
+            capture.announce_read(&table, may_be_loaded && !replaces_rows);
+        }
+
+        if truncates {
             self.release(SnapshotMark::LastInTable, capture);
             capture.begin_refill(&table, &self.moment);
         } else if replaces_rows && !is_repeated {

@@ -36,6 +36,7 @@ use levada_connector_debezium::{
     offset::partition,
     redaction::is_redaction,
 };
+use levada_table_format::calls::Marking;
 use levada_table_sync::{
     Resumption, StreamGap,
     consistency::{Boundary, Reason},
@@ -318,6 +319,11 @@ impl Machine {
             read_requests::request_resync(&mut self.capture, table, true);
         }
         self.reads.parts.report(&mut self.capture);
+    }
+
+    /// Takes what the worker lets a change log write.
+    pub(crate) fn set_marking(&mut self, marking: Option<Marking>) {
+        self.capture.announcer.set_marking(marking);
     }
 
     pub(crate) fn scope(&self) -> &Scope {
@@ -611,6 +617,7 @@ impl Machine {
         let records = std::mem::take(&mut capture.emitter.batch).records;
         capture.emitter.batch.records.reserve(records.len());
         capture.offset.refills.observe(&records);
+        capture.announcer.observe(capture.history.tracker.histories(), &records);
         let mut offset = can_resume.then(|| capture.offset.to_stored());
         let mut states = Vec::new();
         if let Some(offset) = &mut offset {
@@ -626,6 +633,7 @@ impl Machine {
                 capture.history.tracker.note_stops(redaction);
             }
             states.extend(capture.planner.scope.filters.topics.take_unstored(&capture.config.capture.topic_prefix));
+            capture.history.tracker.store_announced(capture.announcer.take_unstored());
             states.extend(capture.history.tracker.take_unstored());
         }
         let boundary = offset.as_ref().and_then(|_| self.boundary());

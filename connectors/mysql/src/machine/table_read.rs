@@ -350,6 +350,9 @@ impl TableRead {
         };
         let bytes: usize = entries.iter().map(Entry::bytes).sum();
         let mut rows = self.decode(table, entries, capture)?;
+        if self.purpose == Purpose::Incremental && self.cursor.rows == 0 {
+            capture.announce_read(table, false);
+        }
         (self.cursor.last, self.cursor.rows) = (last, self.cursor.rows + rows.len() as u64);
         if matches!(self.purpose, Purpose::Load(id) if loads::is_trial(id, capture)) {
             rows.clear();

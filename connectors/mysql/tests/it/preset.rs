@@ -1,13 +1,13 @@
 //! `preset=changes`, and the findings of validation.
 
 use crate::{
-    run::{Run, config, json, on_both_servers, short, while_writing},
+    run::{Run, config, is_event, json, on_both_servers, short, while_writing},
     server::Server,
 };
-use levada_connector_api::{DiagnosticKind, SourceConnector, TaskSignal, Value};
+use levada_connector_api::{DiagnosticKind, SourceConnector, SourceRecord, TaskSignal, Value};
 use levada_connector_mysql::MySqlSource;
-use levada_table_format::records::{DeleteLimit, RefillMark};
-use levada_table_sync::consistency::Reason;
+use levada_table_format::records::{DeleteLimit, RefillMark, TableAnnouncement};
+use levada_table_sync::{RepairEnd, consistency::Reason};
 use std::collections::BTreeMap;
 
 on_both_servers!(
@@ -15,6 +15,7 @@ on_both_servers!(
     values_are_exact,
     commit_times_never_go_back,
     joining_tables_are_read_in_full,
+    each_change_of_a_table_is_announced_once_and_in_order_with_its_rows,
     a_filled_column_is_reported,
     boundaries_lie_where_the_topics_give_one_commit,
     an_empty_database_is_captured_from_its_first_table,
@@ -118,10 +119,55 @@ fn joining_tables_are_read_in_full(server: &Server) {
     expect(&mut run, &["t u ", "r u 7"]);
     assert!(!run.has_reported("t", "swap") && !run.has_reported("u", "new"));
 
-    let marks = |run: &Run| run.records.iter().filter_map(|record| RefillMark::of(&record.headers)).collect::<Vec<_>>();
+    let marks = |run: &Run| {
+        let events = run.records.iter().filter(|record| is_event(record));
+        events.filter_map(|record| RefillMark::of(&record.headers)).collect::<Vec<_>>()
+    };
     let requested_end = RefillMark::End(DeleteLimit::OnePercent);
     run.until("the last end marker", |run| marks(run).last() == Some(&requested_end));
     assert_eq!(marks(&run).iter().filter(|mark| **mark == RefillMark::Begin).count(), 4);
+}
+
+fn each_change_of_a_table_is_announced_once_and_in_order_with_its_rows(server: &Server) {
+    let text = |record: &SourceRecord| {
+        let Some(announcement) = TableAnnouncement::of(&record.headers) else {
+            return json(&record.value)["op"].as_str().unwrap_or("end").to_owned();
+        };
+        let TableAnnouncement { row, description } = announcement.unwrap();
+
+        let mut words: Vec<_> = row.fields.iter().map(|field| field.name.clone()).collect();
+        words.extend(description.former_fields.iter().map(|field| format!("-{field}")));
+        words.extend(description.is_gone.then(|| "gone".to_owned()));
+        words.extend(description.successor);
+        words.extend(RefillMark::of(&record.headers).map(|_| "begin".to_owned()));
+        words.join(" ")
+    };
+    let mut expected = Vec::new();
+    let mut expect = |run: &mut Run, further: &[&'static str]| {
+        let sent = |run: &Run| run.records.iter().filter(|it| &*it.topic == "p.d.t").map(text).collect::<Vec<_>>();
+        expected.extend(further.iter().copied());
+
+        run.until("the records", |run| sent(run).len() >= expected.len());
+        assert_eq!(sent(run), expected);
+    };
+
+    server.reset("CREATE TABLE t (id INT PRIMARY KEY, a VARCHAR(9), b INT)");
+    let mut run = Run::streaming(server, &[CHANGES, ("signal.poll.interval.ms", "100")]);
+    expect(&mut run, &["id a b"]);
+    server.run("ALTER TABLE t DROP b");
+    expect(&mut run, &["id a -b"]);
+
+    run.restart(&[]);
+    server.run("INSERT INTO t VALUES (1, 'x'); ALTER TABLE t RENAME COLUMN a TO c; INSERT INTO t VALUES (2, 'y')");
+    expect(&mut run, &["c", "id c -b begin", "c", "id c -a -b"]);
+
+    let history = run.offsets.get(serde_json::json!({"server": "p", "levada_table": "d.t"}).as_object().unwrap());
+    let end = RepairEnd { table: "d.t".to_owned(), revision: history.unwrap()["levada_revision"].as_i64().unwrap() };
+    run.task.context.signal(TaskSignal { id: "end".to_owned(), text: end.signal_text(), next: None });
+    expect(&mut run, &["end"]);
+
+    server.run("RENAME TABLE t TO u");
+    expect(&mut run, &["gone", "gone p.d.u"]);
 }
 
 fn a_filled_column_is_reported(server: &Server) {

@@ -6,6 +6,7 @@ use levada_connector_api::{
     testkit::{Offsets, SourceRun},
 };
 use levada_connector_mysql::MySqlSource;
+use levada_table_format::records::TableAnnouncement;
 use levada_table_sync::consistency::Boundary;
 use serde_json::{Value as Json, json};
 use std::{
@@ -39,6 +40,11 @@ pub(crate) fn row(value: &Value) -> String {
         other => other.to_string(),
     };
     row.values.iter().map(text).collect::<Vec<_>>().join("|")
+}
+
+/// Whether a record is anything but the announcement of a change log's table.
+pub(crate) fn is_event(record: &SourceRecord) -> bool {
+    TableAnnouncement::of(&record.headers).is_none()
 }
 
 /// An event as `OP TABLE ROW`, and a tombstone as `- TABLE KEY`. Any other record is its topic.
@@ -157,7 +163,7 @@ impl Run {
         self.offsets.get(json!({"server": "p"}).as_object().unwrap()).map_or(Json::Null, Json::Object)
     }
 
-    /// Waits for the running snapshots and for everything that was committed. Returns the new records.
+    /// Waits for the running snapshots and for everything that was committed. Returns the new records, without announcements.
     pub(crate) fn sync_records(&mut self, server: &Server) -> Vec<SourceRecord> {
         static MARK: AtomicI32 = AtomicI32::new(1);
         let is_idle = |run: &Self| {
@@ -177,7 +183,7 @@ impl Run {
             });
             if is_idle(self) {
                 let new = &self.records[std::mem::replace(&mut self.seen, self.records.len())..];
-                return new.iter().filter(|record| &*record.topic != "p.d.mark").cloned().collect();
+                return new.iter().filter(|record| &*record.topic != "p.d.mark" && is_event(record)).cloned().collect();
             }
         }
     }
