@@ -1,6 +1,9 @@
 //! The topic partitions that a task owns, and how far it is in each. Pure state.
 
-use crate::kinds::UNTRACKED_TABLES;
+use crate::{
+    announced::{Announced, Gone},
+    kinds::UNTRACKED_TABLES,
+};
 use levada_connector_api::{Committed, Diagnostic, TopicPartition, Value, cluster::TRIMMED};
 use levada_table_format::records::OpenRefill;
 use std::{
@@ -54,6 +57,7 @@ pub(crate) struct Owned {
     pub table_offsets: BTreeMap<u32, i64>,
     /// The refill that its table had open then.
     pub refill: Option<OpenRefill>,
+    pub announced: Announced,
 }
 
 impl Owned {
@@ -70,6 +74,17 @@ impl Owned {
             None if self.is_trimmed => self.first,
             None => None,
         }
+    }
+
+    /// Whether changes may precede the task's first record, and no report says so yet.
+    pub(crate) fn may_lack_start(&self) -> bool {
+        !self.announced.is_start_known && (self.is_trimmed || self.start > Some(0))
+    }
+
+    /// Where the sink has begun, if its table's first change has `offset`. Announcements may precede that.
+    pub(crate) fn begins_at(&self, offset: i64) -> i64 {
+        let follows_changes = self.announced.first_change_offset.is_some_and(|first| first < offset);
+        self.first.filter(|_| !follows_changes).map_or(offset, |first| first.min(offset))
     }
 
     /// A report if [`Self::metadata`] cannot hold the offsets of all tables.
@@ -93,6 +108,7 @@ impl Owned {
         marker
             .into_iter()
             .chain(self.refill.map(|refill| refill.to_string()))
+            .chain(self.announced.words(safe))
             .chain(tables)
             .collect::<Vec<_>>()
             .join(" ")
@@ -133,6 +149,7 @@ impl Assignment {
             previous: if added.metadata.starts_with(AFTER_DELETE) { Previous::Delete(None) } else { Previous::Other },
             table_offsets: added.metadata.split(' ').filter_map(parse_table_offset).collect(),
             refill: OpenRefill::of(&added.metadata),
+            announced: Announced::of(&added.metadata),
         };
         let slot = self.free.pop_first().unwrap_or_else(|| {
             self.slots.push(None);
@@ -180,6 +197,12 @@ impl Assignment {
         let end = |partition| TopicPartition { topic: Arc::clone(&topic), partition };
         let slots = self.by_partition.range(end(i32::MIN)..=end(i32::MAX));
         slots.filter_map(|(_, slot)| Some((*slot, self.get(*slot)?))).collect()
+    }
+
+    /// The partition of a topic whose source table is gone.
+    pub(crate) fn gone(&self, topic: &str) -> Option<(Slot, &Gone)> {
+        let partitions = self.of_topic(Some(topic));
+        partitions.into_iter().find_map(|(slot, owned)| Some((slot, owned.announced.gone.as_ref()?)))
     }
 
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Owned> {

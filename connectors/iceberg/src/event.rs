@@ -1,13 +1,9 @@
 //! Interprets a record: a plain row, a Debezium event with or without a schema, or a row with an operation field.
 
-use crate::{
-    config::{Keys, Mode},
-    datum::Datum,
-    error::Rejection,
-};
+use crate::{config::Keys, datum::Datum, error::Rejection};
 use levada_connector_api::block::{RecordRef, ValueRef};
 use levada_connector_support::change_events::{is_about_capture, is_envelope};
-use levada_table_format::records::{RefillMark, announced_schema};
+use levada_table_format::records::{TableAnnouncement, announced_schema};
 
 /// The effect on a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +20,8 @@ pub(crate) enum Action {
     Tombstone,
     /// Deletes all rows.
     Truncate,
-    /// Brings a mirrored table's new row schema, or begins or ends its resynchronization. In a change log, it ends a refill.
+    /// Brings a mirrored table's new row schema, or begins or ends its resynchronization. In a change log, it describes
+    /// the table or ends a refill.
     Announce,
     /// No effect: the record is a heartbeat, a transaction marker, a logical message, or an announcement for other sinks.
     Skip,
@@ -51,8 +48,7 @@ impl<'a> Event<'a> {
         if value.value.is_null() {
             let action = match announced_schema(plain.record.headers()) {
                 None => Action::Tombstone,
-                Some(_) if keys.mode() == Mode::Mirror => Action::Announce,
-                Some(_) if keys.mode().is_change_log() && ends_refill(plain.record) => Action::Announce,
+                Some(_) if keys.mode().has_preset() => Action::Announce,
                 Some(_) => Action::Skip,
             };
             return Ok(Self { action, ..plain });
@@ -143,13 +139,20 @@ impl<'a> Event<'a> {
         find(Self::plain(self.record).row).or_else(|| find(self.row))
     }
 
+    /// What a record of a change log says about its table. An end marker says nothing.
+    #[inline]
+    pub(crate) fn announcement(&self) -> Result<Option<TableAnnouncement>, Rejection> {
+        if self.action != Action::Announce {
+            return Ok(None);
+        }
+
+        let announcement = TableAnnouncement::of(self.record.headers()).transpose();
+        announcement.map_err(|error| Rejection::new(format!("its announcement is not valid: {error}")))
+    }
+
     pub(crate) fn has_row(&self) -> bool {
         matches!(self.action, Action::Append | Action::Insert | Action::Upsert)
     }
-}
-
-fn ends_refill(record: RecordRef<'_>) -> bool {
-    matches!(RefillMark::of(record.headers()), Some(RefillMark::End(_)))
 }
 
 fn looks_like_envelope(value: Datum<'_>) -> bool {

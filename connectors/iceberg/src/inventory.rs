@@ -1,6 +1,7 @@
 //! Says where the tables of a sink with a preset are, without a request to the catalog.
 
 use crate::{
+    announced::Announced,
     config::{Mode, Settings},
     mirror::table_name,
     route::table_of_topic,
@@ -20,7 +21,8 @@ pub(crate) fn of_tables(settings: &Settings, config: &Config, committed: &[Commi
     }
 
     let stored = |one: &Committed| StoredTopic { topic: one.partition.topic.to_string(), ..StoredTopic::default() };
-    let topics = committed.iter().filter(|one| one.offset > Some(0)).map(stored).collect();
+    let has_table = |one: &&Committed| one.offset > Some(0) && !Announced::of(&one.metadata).lacks_table;
+    let topics = committed.iter().filter(has_table).map(stored).collect();
     Some(Inventory { location: warehouse(config), is_iceberg: true, topics })
 }
 

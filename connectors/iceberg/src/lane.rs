@@ -20,6 +20,9 @@ use std::{borrow::Cow, collections::BTreeMap, ops::Range, sync::Arc, time::Insta
 /// Until this many failures in a row, a full buffer holds back the task instead of being dropped.
 const FAILURES_BEFORE_SHEDDING: u32 = 3;
 
+/// The lanes of a task, by table name, or by topic with a preset.
+pub(crate) type Lanes = BTreeMap<Arc<str>, Lane>;
+
 /// Why a table makes no progress.
 pub(crate) struct Outage {
     pub kind: ErrorKind,
@@ -92,7 +95,7 @@ impl Lane {
         Self { mirror: Some(mirror), ..Self::new(table) }
     }
 
-    /// The lane of a topic whose first record is the end marker of a refill.
+    /// The lane of a topic whose first record is an announcement or an end marker.
     pub(crate) fn of_end_marker(table: TableSink) -> Self {
         Self { is_name_guessed: true, ..Self::new(table) }
     }
@@ -118,7 +121,7 @@ impl Lane {
         if self.is_name_guessed && event.action != Action::Announce {
             self.confirm_name(event.record, services)?;
         }
-        if !self.is_past_checked && self.begins_earlier(event.record.offset(), slot, services, assignment)? {
+        if !self.is_past_checked && self.begins_earlier(event, slot, services, assignment)? {
             return Ok(());
         }
 
@@ -146,15 +149,22 @@ impl Lane {
         Ok(())
     }
 
-    /// Whether a history was deleted, and gets the records before `offset` first. It skips all until they are read again.
+    /// Whether a history was deleted, and gets the records before this one first. It skips all until they are read again.
     fn begins_earlier(
         &mut self,
-        offset: i64,
+        event: &Event<'_>,
         slot: Slot,
         services: &Services,
         assignment: &Assignment,
     ) -> Result<bool, Failure> {
+        // A new table needs no request yet, and that of a gone source table stays deleted.
+        let has_no_past = |owned: &Owned| owned.table_offsets.is_empty() || owned.announced.gone.is_some();
+        if event.action == Action::Announce && assignment.get(slot).is_none_or(has_no_past) {
+            return Ok(false);
+        }
+
         let keys = &services.settings.keys;
+        let offset = event.record.offset();
         let mut found = None;
         if keys.mode() == Mode::History
             && let Some(owned) = assignment.get(slot)
@@ -257,7 +267,9 @@ impl Lane {
         if self.outage.is_some() {
             return self.due_since().is_some();
         }
-        self.mirror.as_ref().and_then(|mirror| mirror.due_at).map_or(self.needs_check, |due_at| due_at <= now)
+
+        let due_at = self.mirror.as_ref().map_or_else(|| self.table.announcement_retry_at(), |mirror| mirror.due_at);
+        self.needs_check || due_at.is_some_and(|due_at| due_at <= now)
     }
 
     /// `None` unless the table is failing, and its next attempt is due.
@@ -285,11 +297,11 @@ impl Lane {
     pub(crate) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
         if self.needs_check {
             if self.table.exists() {
-                let is_idle = self.uncommitted().next().is_none();
+                let is_idle = !self.is_skipping() && self.table.buffered_bytes() == 0;
                 match self.table.load(services, assignment) {
                     // Users drop the old table of a rename, as its report asks them to.
                     Err(Failure::Task(error))
-                        if TableGone::marks(&error) && is_idle && self.table.has_gone_source(services) =>
+                        if TableGone::marks(&error) && is_idle && self.table.has_gone_source(assignment) =>
                     {
                         self.table.unload(services);
                         self.is_past_checked = false;
@@ -302,6 +314,7 @@ impl Lane {
         }
 
         let has_committed = self.table.commit(services, assignment)?;
+        self.table.apply_announced(services, assignment)?;
         if let Some(mirror) = &mut self.mirror {
             mirror.resume(&mut self.table, services, assignment)?;
         }
@@ -363,7 +376,7 @@ fn failure_of(error: &ConnectorError, services: &Services) -> TableFailure {
 }
 
 /// Has the working tables loaded again after one has failed. If their bucket is lost, the idle ones would look complete.
-pub(crate) fn check_after_outage(lanes: &mut BTreeMap<Arc<str>, Lane>, assignment: &Assignment) {
+pub(crate) fn check_after_outage(lanes: &mut Lanes, assignment: &Assignment) {
     if !lanes.values().any(|lane| lane.has_new_outage) {
         return;
     }

@@ -11,10 +11,11 @@
 //! `table::transition`, and rows that are sent again are out of the readers' sight until they are whole (`staging`).
 //! With `preset=mirror`, `mirror` decides how a table follows its source.
 //! With `preset=changes`, `table::history` orders the changes, and `row::replacement` follows their types.
-//! `table::refill` stages the rows that its source sends again.
+//! `table::refill` stages the rows that its source sends again, and `table::announcement` follows a table without a row.
 //! If that preset upserts, `table::current` keeps only the last change of each row, and `moments` gives all
 //! tables a time at which they show one commit of their source. `warehouse` shows the tables to the node's own catalog.
 
+mod announced;
 mod assignment;
 mod compatibility;
 mod config;
@@ -23,10 +24,10 @@ mod current;
 mod datum;
 mod deleted_rows;
 mod doctor;
-mod empty_tables;
 mod erasure;
 mod error;
 mod event;
+mod gone_tables;
 mod index;
 mod inventory;
 pub mod kinds;

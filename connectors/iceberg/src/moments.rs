@@ -11,7 +11,7 @@
 use crate::{
     assignment::{Assignment, Owned, Slot},
     config::Mode,
-    lane::Lane,
+    lane::{Lane, Lanes},
     table::{Services, now_ms},
 };
 use levada_connector_api::extension::Extension;
@@ -20,7 +20,6 @@ use levada_table_sync::consistency::{
 };
 use std::{
     collections::BTreeMap,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -35,8 +34,6 @@ const LONGEST_CUT_PAUSE: Duration = Duration::from_secs(6);
 const STEP_DELAY_MS: i64 = 500;
 /// The spans in a report. The other tasks' reports may be some rounds older.
 const MAX_SPANS: usize = 4;
-
-type Lanes = BTreeMap<Arc<str>, Lane>;
 
 /// Why a task commits its working tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

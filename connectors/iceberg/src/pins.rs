@@ -9,6 +9,7 @@ use crate::{
     refill::Refill,
     round::TABLES_AT_A_TIME,
     route::table_of_topic,
+    table::is_provisional,
 };
 use levada_connector_api::{
     ConnectorError, Result, TopicPartition,
@@ -51,6 +52,7 @@ pub(crate) fn of_tables(settings: &Settings, request: &PinRequest) -> Result<Vec
 
         let pin = match (load(&*catalog, settings, end)?, request.snapshot_ms) {
             (None, _) => Err(Obstacle::Missing),
+            (Some(metadata), _) if is_provisional(&metadata) => Ok(Pin::Empty),
             (Some(metadata), Some(time_ms)) if settings.keys.mode() == Mode::Current => {
                 of_current(&metadata, end, time_ms)
             }
@@ -72,9 +74,13 @@ fn load(catalog: &dyn Catalog, settings: &Settings, end: &TopicEnd) -> Result<Op
 }
 
 fn of_current(metadata: &TableMetadata, end: &TopicEnd, time_ms: i64) -> Result<Pin, Obstacle> {
-    offsets_of_head(metadata, end)?;
+    let position = offsets_of_head(metadata, end)?.get(&partition(end));
 
-    Ok(Pin::Snapshot { id: snapshot_at(metadata, time_ms)?, end_position: None })
+    match snapshot_at(metadata, time_ms) {
+        // Up to that moment, the topic had only announcements.
+        Err(Obstacle::Expired) if position.is_some_and(|position| position.first >= end.end_offset) => Ok(Pin::Empty),
+        found => Ok(Pin::Snapshot { id: found?, end_position: None }),
+    }
 }
 
 /// The head has every change of the moment. Naming it keeps the view right through a later migration.
@@ -97,12 +103,15 @@ fn offsets_of_head(metadata: &TableMetadata, end: &TopicEnd) -> Result<Offsets, 
         return Err(Obstacle::RecreatedTopic);
     }
 
-    let partition = TopicPartition { topic: end.topic.as_str().into(), partition: 0 };
-    let position = offsets.get(&partition).ok_or(Obstacle::Missing)?;
+    let position = offsets.get(&partition(end)).ok_or(Obstacle::Missing)?;
     if position.lost_until.is_some() {
         return Err(Obstacle::RolledBack);
     }
     Ok(offsets)
+}
+
+fn partition(end: &TopicEnd) -> TopicPartition {
+    TopicPartition { topic: end.topic.as_str().into(), partition: 0 }
 }
 
 /// The snapshot that was the head at a time. Expiry removes the log up to each expired snapshot, so that has no holes.

@@ -21,12 +21,41 @@ pub(crate) struct Refill {
     /// has what the published one would have without it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_truncation: bool,
-    /// Since when that branch has values that a staged change has deleted or overwritten.
+    /// Whether an announcement has begun it, and no truncation has followed. That branch then has the same.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_announced: bool,
+    /// When such a refill has taken over the files of a current table, which it keeps from being erased.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forked_at_ms: Option<i64>,
+    /// Since when the published branch has values that a staged change has deleted or overwritten.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outdated_since_ms: Option<i64>,
 }
 
 impl Refill {
+    /// A refill of `branch` that a truncation begins.
+    pub(crate) fn new(staging: Staging, branch: String) -> Self {
+        Self {
+            staging,
+            branch,
+            awaits_truncation: false,
+            is_announced: false,
+            forked_at_ms: None,
+            outdated_since_ms: None,
+        }
+    }
+
+    /// The refill after the truncation at `offset`.
+    pub(crate) fn truncated(self, offset: i64) -> Self {
+        let staging = Staging { offset, ..self.staging };
+        Self { outdated_since_ms: self.outdated_since_ms, ..Self::new(staging, self.branch) }
+    }
+
+    /// Whether its records are applied on top of the published rows.
+    pub(crate) fn has_earlier_rows(&self) -> bool {
+        self.awaits_truncation || self.is_announced
+    }
+
     /// The unfinished refill of any branch.
     ///
     /// It is void once its branch was removed, or a release without refills has written the table. The published offsets
@@ -68,6 +97,24 @@ impl Refill {
     /// the other two thirds.
     pub(crate) fn delays_erasure(&self, limit: Duration, now_ms: i64) -> bool {
         let age = |since_ms: i64| Duration::from_millis(now_ms.abs_diff(since_ms.min(now_ms)));
-        self.outdated_since_ms.is_some_and(|since_ms| age(since_ms) >= limit / 3)
+
+        // A fork also keeps the rows that were deleted before it, whose erasure has less time left.
+        self.forked_at_ms.is_some_and(|at_ms| age(at_ms) >= limit / 6)
+            || self.outdated_since_ms.is_some_and(|since_ms| age(since_ms) >= limit / 3)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fork_delays_an_erasure_only_until_its_truncation() {
+        let staging = Staging { schema_id: 0, offset: 0, last_field_id: 0, sequence: 0 };
+        let fork = Refill { is_announced: true, forked_at_ms: Some(0), ..Refill::new(staging, "main".to_owned()) };
+        let limit = Duration::from_secs(6);
+
+        assert_eq!([999, 1000].map(|now_ms| fork.delays_erasure(limit, now_ms)), [false, true]);
+        assert!(!fork.truncated(1).delays_erasure(limit, 9000));
     }
 }

@@ -1,9 +1,10 @@
-//! Gives a history that was deleted the changes that its topic still has.
+//! Reads records again that the consumer group has passed.
 //!
-//! This waits for the table's next record. A history whose source table is gone gets none, and so stays deleted.
+//! A history that was deleted gets the changes that its topic still has. This waits for the table's next record. A history
+//! whose source table is gone gets none, and so stays deleted.
 
 use crate::{
-    assignment::{Owned, Slot},
+    assignment::{Assignment, Owned, Slot},
     kinds::HISTORY_FILES_LOST,
     table::{Services, TableSink},
 };
@@ -48,4 +49,20 @@ pub(crate) fn find(
     let loss = Diagnostic::note(text).with_kind(HISTORY_FILES_LOST).with_topic(topic);
     let loss = is_partial.then(|| loss.with_occurrence(format!("before {start_offset}")));
     Ok(Some(Replay { start_offset, loss }))
+}
+
+/// Seeks to the announcements that an earlier task could not apply, unless they have expired. No change follows them.
+pub(crate) fn seek_unapplied(slots: &[Slot], services: &Services, assignment: &mut Assignment) -> Result<()> {
+    for slot in slots {
+        let Some(owned) = assignment.get_mut(*slot) else { continue };
+        let Some(offset) = owned.announced.unapplied_offset else { continue };
+
+        let request = FindReplayStart { partition: owned.partition.clone() };
+        let start = request.call(|name, request| services.context.extension(name, request));
+        if start.is_ok_and(|start| start.unwrap_or(0) <= offset) {
+            services.context.seek(&owned.partition, offset)?;
+            owned.start = Some(offset);
+        }
+    }
+    Ok(())
 }

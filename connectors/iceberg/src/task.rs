@@ -5,13 +5,14 @@ mod calls;
 pub(crate) use calls::IcebergTask;
 
 use crate::{
-    assignment::{AFTER_DELETE, Assignment, Previous, Slot},
+    assignment::{AFTER_DELETE, Assignment, Owned, Previous, Slot},
     config::{Mode, Routing},
-    empty_tables::EmptyTables,
     error::{self, Failure, restart},
     event::{Action, Event},
+    gone_tables,
     lane::{self, Lane},
     moments::{Moments, Occasion},
+    replay,
     round::{Rewind, Round, TABLES_AT_A_TIME},
     route::Router,
     schedule::Schedule,
@@ -51,6 +52,20 @@ fn keys_of<'a>(services: &Services, topic: &'a str) -> (Bound<&'a str>, Bound<&'
     (bound, bound)
 }
 
+/// Notes what a record of a change log shows about its source table. Its table rejects an invalid announcement.
+#[inline]
+fn note_source_table(owned: &mut Owned, event: &Event<'_>, is_replay: bool) {
+    let offset = event.record.offset();
+    if event.action != Action::Announce {
+        return owned.announced.note_change(offset);
+    }
+
+    if !is_replay && let Ok(Some(announcement)) = event.announcement() {
+        owned.announced.is_start_known = !owned.may_lack_start();
+        owned.announced.note_description(&announcement.description, offset);
+    }
+}
+
 struct Running {
     services: Arc<Services>,
     maintainer: Maintainer,
@@ -62,7 +77,6 @@ struct Running {
     schedule: Schedule,
     moments: Moments,
     upkeep: Upkeep,
-    empty_tables: EmptyTables,
     stop_reporter: StopReporter,
     /// While this is set, records are ignored and no offset advances.
     rewind: Option<Rewind>,
@@ -124,6 +138,7 @@ impl Running {
         self.drop_moved_tables();
         self.report_stops()?;
         self.continue_histories(&slots)?;
+        replay::seek_unapplied(&slots, &self.services, &mut self.assignment)?;
 
         if self.services.settings.keys.dynamic || self.services.settings.keys.mode() == Mode::Mirror || slots.is_empty()
         {
@@ -326,6 +341,12 @@ impl Running {
         let repeats_delete = action == Some(Action::Tombstone)
             && matches!(&owned.previous, Previous::Delete(Some(key)) if *key == record.unpack().key);
         let may_repeat_delete = action == Some(Action::Tombstone) && owned.previous == Previous::Delete(None);
+        if let Ok(event) = &event
+            && self.services.settings.keys.mode().is_change_log()
+        {
+            note_source_table(owned, event, is_replay);
+        }
+
         let rejection = match event {
             Ok(event) if event.action == Action::Skip || repeats_delete => None,
             // This tombstone may follow a delete event that was already applied. Applying it again is harmless, and a
@@ -582,6 +603,7 @@ impl Running {
             self.upkeep.run(&mut self.tables, &mut self.maintainer, &self.services, &self.assignment);
         }
         self.report_status();
+        gone_tables::withdraw_reports(&self.tables, &self.services, &mut self.assignment);
         if self.rewind.is_some() {
             return self.offer_rewind();
         }
@@ -599,7 +621,14 @@ impl Running {
             let is_published = |lane: &Lane| lane.table.exists() && !lane.table.is_staging();
             let names_ended_refill =
                 owned.refill.is_some() && self.tables.get(&partition.topic).is_some_and(is_published);
-            if owned.group != Some(safe) || names_ended_refill {
+
+            // So can the wait for a table's announced columns.
+            let words = owned.announced.words(safe);
+            if let Some(lane) = self.tables.get(&partition.topic) {
+                lane.table.note_announced(&mut owned.announced);
+            }
+
+            if owned.group != Some(safe) || names_ended_refill || words != owned.announced.words(safe) {
                 let lanes = self.tables.range::<str, _>(keys_of(&self.services, &partition.topic));
                 let mut loaded = Vec::new();
                 for (_, lane) in lanes {

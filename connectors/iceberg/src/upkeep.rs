@@ -2,19 +2,19 @@
 //! has lost.
 
 use crate::{
-    assignment::{Assignment, Slot},
+    assignment::Assignment,
     config::{Mode, NO_ERASURE, Settings},
     erasure::FailedErasure,
     error::Failure,
+    gone_tables::Renames,
     kinds::ERASURE_OVERDUE,
-    lane::Lane,
-    table::{Maintainer, Services, TableSink, gone_tables},
+    lane::Lanes,
+    table::{Maintainer, Services, TableSink},
     written_tables,
 };
-use levada_connector_api::{Diagnostic, extension::Extension};
+use levada_connector_api::Diagnostic;
 use levada_iceberg::catalog::TableIdent;
-use levada_table_format::calls::{ColumnEnd, ColumnEnds, EndpointFault, ReadColumnEnds};
-use levada_table_sync::GoneTables;
+use levada_table_format::calls::EndpointFault;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -26,8 +26,6 @@ const LOADED_KEYS_BYTES: usize = 32 << 20;
 const SEARCH_RETRY: Duration = Duration::from_secs(60);
 const REMOVAL_RETRY: Duration = Duration::from_secs(30);
 
-type Lanes = BTreeMap<Arc<str>, Lane>;
-
 /// The state of that work in one task.
 #[derive(Default)]
 pub(crate) struct Upkeep {
@@ -38,6 +36,7 @@ pub(crate) struct Upkeep {
     failed_search: Option<(Instant, FailedErasure)>,
     /// The tables whose outdated rows could not be removed, each with the time of that attempt.
     failed_removals: BTreeMap<TableIdent, (Instant, Diagnostic)>,
+    renames: Renames,
     /// The reports on the tables that no delete reaches.
     gone: Vec<Diagnostic>,
 }
@@ -50,20 +49,16 @@ impl Upkeep {
         services: &Services,
         assignment: &Assignment,
     ) {
-        let mut gone = GoneTables::new();
-        if services.settings.keys.mode() == Mode::Current {
-            gone = gone_tables::read(services);
-
+        let is_current = services.settings.keys.mode() == Mode::Current;
+        if is_current {
             follow_sources(lanes, services, assignment);
-            self.search_idle(lanes, &gone, services, assignment);
-            self.remove_outdated_rows(lanes, &gone, services, assignment);
-        } else if services.settings.keys.erases_changes() {
-            // A history keeps its changes under the old name of a renamed table.
-            gone = gone_tables::read(services);
-            gone.values_mut().flatten().for_each(|table| table.renamed_to = None);
 
-            self.search_idle(lanes, &gone, services, assignment);
-            self.remove_outdated_rows(lanes, &gone, services, assignment);
+            // A history keeps its changes under the old name of a renamed table.
+            self.renames.update(lanes, services, assignment);
+        }
+        if is_current || services.settings.keys.erases_changes() {
+            self.search_idle(lanes, services, assignment);
+            self.remove_outdated_rows(lanes, services, assignment);
         }
 
         let Some(limit) = services.settings.erasure_limit() else { return };
@@ -72,7 +67,7 @@ impl Upkeep {
         for (_, table) in tables.clone() {
             table.erase_within(limit, maintainer);
         }
-        self.gone = gone_tables::check(tables, &gone, services);
+        self.gone = tables.filter_map(|table| self.renames.check(table, limit, services, assignment)).collect();
     }
 
     /// Publishes the refills that will never begin. A failure stops that table, as that of a commit would.
@@ -98,9 +93,9 @@ impl Upkeep {
     }
 
     /// Finds the tables without a lane, if they have work.
-    fn search_idle(&mut self, lanes: &Lanes, gone: &GoneTables, services: &Services, assignment: &Assignment) {
-        let has_renamed = || gone.keys().any(|topic| gone_tables::has_successor(gone, topic, services));
-        let is_needed = services.settings.erasure_limit().is_some() || !self.idle.is_empty() || has_renamed();
+    fn search_idle(&mut self, lanes: &Lanes, services: &Services, assignment: &Assignment) {
+        let is_needed =
+            services.settings.erasure_limit().is_some() || !self.idle.is_empty() || !self.renames.is_empty();
         if !is_needed || self.failed_search.as_ref().is_some_and(|(at, _)| at.elapsed() < SEARCH_RETRY) {
             return;
         }
@@ -114,15 +109,8 @@ impl Upkeep {
 
     /// Takes from readers the rows that no delete reaches: those under the old name of a renamed table, and those that a
     /// refill has kept for too long.
-    fn remove_outdated_rows(
-        &mut self,
-        lanes: &mut Lanes,
-        gone: &GoneTables,
-        services: &Services,
-        assignment: &Assignment,
-    ) {
+    fn remove_outdated_rows(&mut self, lanes: &mut Lanes, services: &Services, assignment: &Assignment) {
         let settings = &services.settings;
-        let ends = if gone.is_empty() { ColumnEnds::new() } else { column_ends(services) };
         let mut earlier_failures = std::mem::take(&mut self.failed_removals);
         let started = Instant::now();
 
@@ -133,10 +121,7 @@ impl Upkeep {
         });
 
         for (topic, table, takes_records) in of_lanes.chain(idle) {
-            let end = ends.get(&**topic).filter(|end| end.is_renamed && takes_records);
-            let retired_slot = end
-                .and_then(|end| slot_at_end(table, topic, end, assignment))
-                .filter(|slot| !table.is_retired(*slot) && gone_tables::has_successor(gone, topic, services));
+            let retired_slot = self.renames.slot_to_empty(topic, table, assignment).filter(|_| takes_records);
 
             // A lane outlives its partition, and then belongs to another task.
             let delays_erasure = settings.erasure_limit().is_some_and(|limit| table.delays_erasure(limit))
@@ -207,44 +192,18 @@ impl Upkeep {
 
 fn follow_sources(lanes: &mut Lanes, services: &Services, assignment: &Assignment) {
     let keys = &services.settings.keys;
-    let may_drop = keys.evolve && keys.drops_columns && !services.context.cancelled();
-    let former = if may_drop { services.context.former_columns() } else { BTreeMap::new() };
-
-    // A user's transform may give another column a former name, which only a record shows.
-    let needs_ends = !former.is_empty() && services.settings.knows_histories;
-    let ends = if needs_ends { column_ends(services) } else { ColumnEnds::new() };
-
     let started = Instant::now();
     let mut budget_bytes = LOADED_KEYS_BYTES;
     for (topic, lane) in lanes {
         // A lane outlives its partition, and then belongs to another task.
         let is_writing = lane.outage.is_none() && !assignment.of_topic(Some(topic)).is_empty();
-        if is_writing && started.elapsed() <= keys.commit_timeout {
-            let former = former.get(&**topic).map_or(&[][..], Vec::as_slice);
-            let end = ends
-                .get(&**topic)
-                .filter(|end| !lane.is_skipping() && slot_at_end(&lane.table, topic, end, assignment).is_some());
-            let ended = end.map_or(&[][..], |end| &end.columns);
-            lane.table.drop_former_columns(former, ended, services, assignment);
+        if is_writing && started.elapsed() <= keys.commit_timeout && !services.context.cancelled() {
+            lane.table.drop_former_columns(services, assignment);
         }
 
         lane.table.report_loss();
         lane.table.limit_loaded_keys(&mut budget_bytes, started);
     }
-}
-
-fn column_ends(services: &Services) -> ColumnEnds {
-    let ends = ReadColumnEnds {}.call(|name, request| services.context.extension(name, request));
-    ends.ok().flatten().unwrap_or_default()
-}
-
-/// The partition of a table that has taken all records before `end`, and no later one. An earlier record would add again
-/// what has ended, and a later one may have brought it back.
-fn slot_at_end(table: &TableSink, topic: &str, end: &ColumnEnd, assignment: &Assignment) -> Option<Slot> {
-    let [(slot, owned)] = assignment.of_topic(Some(topic))[..] else { return None };
-
-    let has_earlier_records = owned.next >= owned.replay_end && owned.read_end_offset() >= end.end_offset;
-    (has_earlier_records && table.taken_end_offset(slot)? <= end.end_offset).then_some(slot)
 }
 
 fn unremoved(error: &str, settings: &Settings) -> Diagnostic {

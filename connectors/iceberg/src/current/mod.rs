@@ -2,6 +2,7 @@
 //!
 //! Such a table has a history's names, numbering and repairs. It stores nothing about its key, which each record shows.
 
+pub(crate) mod former_columns;
 mod kind;
 mod loaded_keys;
 mod shape;

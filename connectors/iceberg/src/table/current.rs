@@ -10,11 +10,15 @@ use super::{
     history::Loss,
     refill,
     target::{Target, loaded},
+    transition,
 };
 use crate::{
     assignment::{Assignment, Slot},
     config::Mode,
-    current::{self, LoadedKeys, Shape},
+    current::{
+        self, LoadedKeys, Shape,
+        former_columns::{self, FormerColumns},
+    },
     error::{Failure, RECREATE, Rejection},
     event::{Action, Event},
     index::KeyIndex,
@@ -27,6 +31,7 @@ use crate::{
 };
 use levada_connector_api::Diagnostic;
 use levada_iceberg::{Field, Schema};
+use levada_table_format::records::TableAnnouncement;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -48,6 +53,7 @@ pub(super) struct Binding {
     /// The id columns of the buffer and of the key index.
     indexed: Vec<Field>,
     operation_field: usize,
+    pub former: FormerColumns,
     drop_failed_at: Option<Instant>,
 }
 
@@ -257,7 +263,7 @@ impl TableSink {
         if let Some(target) = &mut self.target
             && let Some((loss, history)) = target.unreported_loss.take().zip(target.history.as_ref())
         {
-            self.notes.insert("loss", history.gap(&loss, &self.ident));
+            self.notes.insert("loss", loss.gap(&history.topic, &self.ident));
         }
     }
 
@@ -269,25 +275,59 @@ impl TableSink {
         }
     }
 
-    /// Drops the columns that the source table has lost. A failure loses no data, so it is only reported.
-    ///
-    /// A `former` column is dropped if the last record lacks it, or if it has `ended` where the table's records end.
-    pub(crate) fn drop_former_columns(
+    /// Drops the former columns of the announcement at `offset`, and stores those that have to wait.
+    pub(super) fn take_former_columns(
         &mut self,
-        former: &[String],
-        ended: &[String],
+        announcement: &TableAnnouncement,
+        offset: i64,
         services: &Services,
         assignment: &Assignment,
-    ) {
+    ) -> Result<(), Failure> {
+        // Otherwise the columns may be those of another topic, or of a later time in this one.
+        let has_records = |target: &&Target| target.has_offset() || !target.buffer.operations.is_empty();
+        let Some(target) = self.target.as_deref().filter(has_records) else { return Ok(()) };
+
+        let schema = Arc::clone(target.mapper.schema());
+        let announced = FormerColumns::of(announcement, &schema, &services.settings);
+        let stored = std::mem::replace(&mut self.binding.former, announced);
+
+        self.binding.drop_failed_at = None;
+        self.drop_former_columns(services, assignment);
+
+        let Some(target) = self.target.as_deref_mut() else { return Ok(()) };
+        if !Arc::ptr_eq(target.mapper.schema(), &schema) {
+            target.altered_end_offset = Some(offset + 1);
+        }
+
+        let left = self.binding.former.clone().within(target.mapper.schema());
+        if left == stored.clone().within(target.mapper.schema()) {
+            return Ok(());
+        }
+
+        let outcome = self.after_flush(services, assignment, |target| {
+            transition::set_property(target, former_columns::PROPERTY, left.value().as_deref(), services, assignment)
+        });
+
+        // The announcement is offered again.
+        outcome.inspect_err(|_| self.binding.former = stored)
+    }
+
+    /// Drops the columns that the source table has lost. A failure loses no data, so it is only reported.
+    pub(crate) fn drop_former_columns(&mut self, services: &Services, assignment: &Assignment) {
+        let keys = &services.settings.keys;
+        if !keys.evolve || !keys.drops_columns {
+            return;
+        }
+
         let now = Instant::now();
         if self.binding.drop_failed_at.is_some_and(|at| now < at + DROP_RETRY) {
             return;
         }
 
         self.notes.remove(UNDROPPED);
-        let must_erase = services.settings.keys.erase_within_ms.is_some();
-        let mut due = self.due_columns(former, ended, services);
-        self.keep_partition_columns(former, &mut due, must_erase);
+        let must_erase = keys.erase_within_ms.is_some();
+        let mut due = self.due_columns();
+        self.keep_partition_columns(&mut due, must_erase);
         if due.is_empty() {
             return;
         }
@@ -306,11 +346,11 @@ impl TableSink {
         }
     }
 
-    /// Takes the columns that a partition spec needs out of `due`, and reports them while they are `former` ones.
-    fn keep_partition_columns(&mut self, former: &[String], due: &mut Vec<i32>, must_erase: bool) {
+    /// Takes the columns that a partition spec needs out of `due`, and reports them while they are former ones.
+    fn keep_partition_columns(&mut self, due: &mut Vec<i32>, must_erase: bool) {
         let Some(target) = &self.target else { return };
         let columns = target.partition_columns.iter().filter_map(|id| target.mapper.schema().field(*id));
-        let kept: Vec<_> = columns.filter(|column| former.contains(&column.name)).collect();
+        let kept: Vec<_> = columns.filter(|column| self.binding.former.ids.contains(&column.id)).collect();
 
         if let Some(column) = kept.iter().find(|column| due.contains(&column.id)) {
             self.notes.insert(KEPT, kept_column(&self.ident.to_string(), &column.name, must_erase));
@@ -320,21 +360,19 @@ impl TableSink {
         due.retain(|id| !target.partition_columns.contains(id));
     }
 
-    /// The ids of the `former` columns that can be dropped now.
-    fn due_columns(&self, former: &[String], ended: &[String], services: &Services) -> Vec<i32> {
-        let settings = &services.settings;
-        let Some(target) = self.target.as_ref().filter(|_| !former.is_empty()) else { return Vec::new() };
+    /// The ids of the former columns that can be dropped now.
+    fn due_columns(&self) -> Vec<i32> {
+        let Binding { former, shapes, indexed, .. } = &self.binding;
+        let Some(target) = &self.target else { return Vec::new() };
 
-        let added = [&settings.added.operation, &settings.added.commit_time, &settings.added.offset];
         let is_due = |field: &&Field| {
-            let is_absent = self.binding.shapes.first().is_some_and(|last| last.row.field(&field.name).is_none());
-            let is_unused = is_absent || ended.contains(&field.name);
+            let is_absent = shapes.first().is_some_and(|last| last.row.field(&field.name).is_none());
 
             // A truncation follows the loss of an id column.
-            is_unused && !added.contains(&&field.name) && self.binding.indexed.iter().all(|id| id.id != field.id)
+            (is_absent || !former.needs_record) && indexed.iter().all(|id| id.id != field.id)
         };
 
-        let listed = target.mapper.schema().fields.iter().filter(|field| former.contains(&field.name));
+        let listed = former.ids.iter().filter_map(|id| target.mapper.schema().field(*id));
         listed.filter(is_due).map(|field| field.id).collect()
     }
 }

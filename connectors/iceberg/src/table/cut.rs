@@ -19,6 +19,7 @@ impl Target {
 impl TableSink {
     /// Keeps the records from this offset on out of the commits; `None` for no limit.
     pub(crate) fn end_at(&mut self, offset: Option<i64>) {
+        self.announcements.cut_offset = offset;
         if let Some(target) = &mut self.target {
             target.cut_offset = offset;
         }
@@ -26,11 +27,13 @@ impl TableSink {
 
     /// The number of buffered records that a commit may include.
     pub(crate) fn eligible_records(&self) -> usize {
-        self.target.as_ref().map_or(0, |target| target.eligible().len())
+        let announced = self.announcements.count_below(self.announcements.cut_offset);
+        announced + self.target.as_ref().map_or(0, |target| target.eligible().len())
     }
 
     pub(crate) fn records_below(&self, offset: i64) -> usize {
-        self.target.as_ref().map_or(0, |target| target.count_below(Some(offset)))
+        let announced = self.announcements.count_below(Some(offset));
+        announced + self.target.as_ref().map_or(0, |target| target.count_below(Some(offset)))
     }
 
     /// The offset after the last record that has changed the table's rows or columns.

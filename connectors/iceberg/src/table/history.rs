@@ -28,7 +28,10 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum Loss {
     #[error("it began after some of the source table's changes")]
-    LateStart { was_empty: bool },
+    LateStart {
+        /// Where the sink has begun, if the table was empty.
+        empty_start: Option<i64>,
+    },
     #[error("some changes had expired when this sink took it over")]
     Expired,
     #[error("the sink's offset was set to {0}, past changes that it had not written")]
@@ -43,6 +46,23 @@ pub(super) enum Loss {
     UnmatchedRow,
     #[error("its data file {0} does not exist")]
     MissingFile(String),
+}
+
+impl Loss {
+    pub(super) fn gap(&self, topic: &str, table: &TableIdent) -> Diagnostic {
+        let text = format!("table {table} does not give all current rows, because {self}");
+        let report = Diagnostic::degraded(text).with_kind(DiagnosticKind::GAP).with_topic(topic);
+
+        // Both the check of an idle table and its next change find a skip.
+        let report = report.with_occurrence(match self {
+            Self::Skipped(offset) => format!("skipped to {offset}"),
+            _ => super::now_ms().to_string(),
+        });
+        match self {
+            Self::LateStart { empty_start: Some(offset) } => with_empty_start(report, *offset),
+            _ => report,
+        }
+    }
 }
 
 /// The link between a topic and its history.
@@ -66,7 +86,7 @@ pub(super) struct History {
     operation_field: usize,
     unreported: Option<Loss>,
     /// Whether the table had no snapshot when it was loaded.
-    was_empty: bool,
+    pub was_empty: bool,
 }
 
 impl History {
@@ -74,7 +94,7 @@ impl History {
         let origin = Origin { cluster: settings.cluster.id.clone(), recoveries: settings.cluster.recoveries };
 
         // The task that has replaced a column may have ended before it could report that.
-        let replaced = match Refill::of_branch(metadata, branch).filter(|refill| refill.awaits_truncation) {
+        let replaced = match Refill::of_branch(metadata, branch).filter(Refill::has_earlier_rows) {
             Some(refill) => replaced_since_last_write(metadata, RESYNC_BRANCH, refill.staging.schema_id),
             None => replaced_since_last_write(metadata, branch, metadata.current_schema_id),
         };
@@ -152,8 +172,8 @@ impl History {
             self.unreported = Some(Loss::Discontinuity);
         } else if stored.origin.as_ref().is_some_and(|origin| *origin != self.origin) {
             self.unreported = Some(Loss::Restore);
-        } else if is_first && offset > 0 && (owned.is_trimmed || owned.start > Some(0)) {
-            self.unreported = Some(Loss::LateStart { was_empty: self.was_empty });
+        } else if is_first && offset > 0 && owned.may_lack_start() {
+            self.unreported = Some(Loss::LateStart { empty_start: self.was_empty.then(|| owned.begins_at(offset)) });
         } else if skip.is_some() {
             self.unreported = skip;
         } else if self.read_end_offset(stored, owned).is_some_and(|end| owned.late_start() > Some(end)) {
@@ -233,24 +253,7 @@ impl History {
         }
 
         let loss = self.unreported.take()?;
-        if self.is_truncated {
-            return None;
-        }
-
-        let report = self.gap(&loss, table);
-        let was_empty = matches!(loss, Loss::LateStart { was_empty: true });
-        Some(if was_empty { with_empty_start(report, event.record.offset()) } else { report })
-    }
-
-    pub(super) fn gap(&self, loss: &Loss, table: &TableIdent) -> Diagnostic {
-        let text = format!("table {table} does not give all current rows, because {loss}");
-
-        // Both the check of an idle table and its next change find a skip.
-        let occurrence = match loss {
-            Loss::Skipped(offset) => format!("skipped to {offset}"),
-            _ => super::now_ms().to_string(),
-        };
-        Diagnostic::degraded(text).with_kind(DiagnosticKind::GAP).with_topic(&*self.topic).with_occurrence(occurrence)
+        (!self.is_truncated).then(|| loss.gap(&self.topic, table))
     }
 }
 

@@ -5,15 +5,14 @@
 //! branch has not moved. This is correct whether the covered records were written by a previous owner of the partition,
 //! by a later owner, or by an attempt whose response was lost.
 
-mod added_columns;
 mod alteration;
+mod announcement;
 mod buffer;
 mod commit;
 mod creation;
 mod current;
 mod cut;
 mod evolution;
-pub(crate) mod gone_tables;
 mod history;
 mod maintainer;
 mod mirror;
@@ -26,6 +25,7 @@ mod policy;
 mod provisional;
 mod refill;
 mod rename;
+mod retirement;
 mod services;
 mod sink;
 mod skips;
@@ -39,6 +39,7 @@ pub(crate) use buffer::detached;
 pub(crate) use levada_iceberg::now_ms;
 pub(crate) use maintainer::Maintainer;
 pub(crate) use mirror::Mirror;
+pub(crate) use provisional::is_provisional;
 pub(crate) use services::Services;
 pub(crate) use sink::TableSink;
 pub(crate) use target::fingerprint;

@@ -23,36 +23,30 @@ const MARK: &str = "levada.provisional";
 const MAX_ATTEMPTS: usize = 10;
 
 /// Another writer, or an earlier release, leaves the mark when it commits.
-pub(super) fn is_provisional(metadata: &TableMetadata) -> bool {
+pub(crate) fn is_provisional(metadata: &TableMetadata) -> bool {
     metadata.properties.contains_key(MARK) && metadata.snapshots.is_empty()
 }
 
 impl TableSink {
-    /// Gives the table the columns of `model`, which has no values. A table that is not provisional stays as it is.
-    pub(crate) fn create_empty(
+    /// Gives a missing or provisional table the columns of `model`, which has no values.
+    pub(super) fn create_empty(
         &mut self,
         model: &Event<'_>,
         services: &Services,
         assignment: &Assignment,
     ) -> Result<(), Failure> {
-        let existing = match services.catalog.load_table(&self.ident) {
-            Ok(existing) => existing,
-            Err(CatalogError::NotFound(_)) => {
-                let mut new = self.definition(model, services)?;
-                new.properties.insert(MARK.to_owned(), "true".to_owned());
-                if self.settings.partition_by.iter().any(|term| term.column != services.settings.added.commit_time) {
-                    new.spec = PartitionSpec::default();
-                }
-                return self.create_in_catalog(&new, services).map(drop);
-            }
-            Err(error) => return Err(error.into()),
-        };
-        if !is_provisional(&existing.metadata) {
-            return Ok(());
+        let mut new = self.definition(model, services)?;
+        if self.exists() {
+            return self.redefine(&new.schema, false, services, assignment);
         }
 
-        self.adopt(existing, None, services, assignment)?;
-        self.redefine(&self.definition(model, services)?.schema, false, services, assignment)
+        new.properties.insert(MARK.to_owned(), "true".to_owned());
+        if self.settings.partition_by.iter().any(|term| term.column != services.settings.added.commit_time) {
+            new.spec = PartitionSpec::default();
+        }
+
+        let created = self.create_in_catalog(&new, services)?;
+        self.adopt(created, None, services, assignment)
     }
 
     /// Lets the first record define a provisional table.

@@ -4,7 +4,10 @@
 //! written as usual. The end marker publishes them: they replace the rows of a current table, and are added to a
 //! history. Neither of these two commits advances the offsets, so after a crash their record finds them done or undone.
 //!
-//! A record with a column's new type can come before that truncation. It leaves the earlier rows without values, so it
+//! An announcement can begin a refill earlier. The branch then takes the records on top of the published rows, until a
+//! truncation empties it or the end marker publishes it.
+//!
+//! A record with a column's new type can come before both. It leaves the earlier rows without values, so it
 //! opens the refill itself, and the sink reports a gap that requests it.
 
 use super::{
@@ -38,6 +41,17 @@ use std::{
 /// Begins the properties that Nessie adds to a table. It has branches only of the whole catalog.
 const NESSIE_PROPERTIES: &str = "nessie.";
 
+/// Why a refill is published.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// The end marker at this offset.
+    Marker(i64),
+    /// A truncation without a mark.
+    Truncation,
+    /// An erasure cannot wait, or no truncation is going to come.
+    Early,
+}
+
 impl TableSink {
     /// Takes a record of `preset=changes`, unless the table has it already.
     pub(super) fn take_change(
@@ -63,8 +77,9 @@ impl TableSink {
                     let is_begun = |refill: &Refill| !refill.awaits_truncation && refill.staging.offset < offset;
                     target.refill.as_ref().is_some_and(is_begun) && target.lacks_record(slot, offset)
                 };
-                publish(target, Some(offset), services, assignment, is_own)
+                publish(target, Ending::Marker(offset), services, assignment, is_own)
             }),
+            None if event.action == Action::Announce => Ok(()),
             None => {
                 if is_new {
                     self.take(event, slot, services, assignment)?;
@@ -93,7 +108,9 @@ impl TableSink {
         if !self.target.as_deref().is_some_and(is_last) {
             return Ok(());
         }
-        self.after_flush(services, assignment, |target| publish(target, None, services, assignment, is_last))
+        self.after_flush(services, assignment, |target| {
+            publish(target, Ending::Truncation, services, assignment, is_last)
+        })
     }
 
     /// Whether the table's new rows are out of its readers' sight.
@@ -126,7 +143,7 @@ impl TableSink {
     pub(crate) fn publish_early(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
         let Some(target) = self.target.as_deref_mut() else { return Ok(()) };
 
-        publish(target, None, services, assignment, |_| true)
+        publish(target, Ending::Early, services, assignment, |_| true)
     }
 }
 
@@ -148,16 +165,15 @@ fn begin(
 
         let schema = loaded(target.table.as_ref())?.metadata().schema()?.clone();
         let (refill, rows) = match target.refill.clone() {
-            Some(open) if open.staging.offset == offset && !open.awaits_truncation => return Ok(None),
+            Some(open) if open.staging.offset == offset && !open.has_earlier_rows() => return Ok(None),
             // A history keeps the rows of an unfinished refill as changes.
             Some(open) => {
                 let rows = if supersedes_rows { Rows::Begin } else { Rows::Keep };
-                (Refill { staging: Staging { offset, ..open.staging }, awaits_truncation: false, ..open }, rows)
+                (open.truncated(offset), rows)
             }
             None if can_stage(metadata, &target.published_branch) => {
                 let staging = Staging::begin(metadata, &schema, offset, None);
-                let branch = target.published_branch.clone();
-                (Refill { staging, branch, awaits_truncation: false, outdated_since_ms: None }, Rows::Begin)
+                (Refill::new(staging, target.published_branch.clone()), Rows::Begin)
             }
             None => return Ok(None),
         };
@@ -190,28 +206,65 @@ pub(super) fn anticipate(
         return Ok(());
     }
 
+    // A fork also keeps the rows that were deleted before it, whose erasure has less time left.
+    let used_ms = services.settings.keys.erase_within_ms.unwrap_or(0) / 6;
+    let outdated_since_ms = Some(now_ms().saturating_sub(used_ms));
+
     transition::commit_all(target, services, assignment, |target, metadata| {
-        let branch = target.published_branch.clone();
-        let rows = if services.settings.keys.mode() == Mode::History { Rows::Begin } else { Rows::Fork };
-        let can_fork = branch == MAIN_BRANCH && metadata.head(RESYNC_BRANCH).is_none();
-
-        // A table without an offset is being taken over, and could not be published.
-        if !target.has_offset() || !can_stage(metadata, &branch) || (rows == Rows::Fork && !can_fork) {
-            return Ok(None);
-        }
-
-        // A fork also keeps the rows that were deleted before it, whose erasure has less time left.
-        let used_ms = services.settings.keys.erase_within_ms.unwrap_or(0) / 6;
-        let outdated_since_ms = Some(now_ms().saturating_sub(used_ms));
-
-        let schema = metadata.schema()?.clone();
-        let staging = Staging::begin(metadata, &schema, offset, None);
-        let refill = Refill { staging, branch, awaits_truncation: true, outdated_since_ms };
-
-        let mut change = target.offsets.clone().into_change(metadata, &target.offsets_key);
-        change.set_properties.extend([refill.property()]);
-        Ok(Some(Transition { schema, rows, change }))
+        let Some((refill, rows)) = on_published_rows(target, metadata, offset, services)? else { return Ok(None) };
+        storing(&Refill { awaits_truncation: true, outdated_since_ms, ..refill }, rows, target, metadata).map(Some)
     })
+}
+
+/// Keeps the published rows as they are from the announcement at `offset` on. The buffer must be empty.
+pub(super) fn begin_announced(
+    target: &mut Target,
+    (slot, offset): (Slot, i64),
+    services: &Services,
+    assignment: &Assignment,
+) -> Result<(), Failure> {
+    transition::commit_all(target, services, assignment, |target, metadata| {
+        let begun = match target.refill.clone() {
+            _ if !target.lacks_record(slot, offset) => None,
+            // The source now ends the wait, also after a dismissal.
+            Some(open) if open.awaits_truncation => Some((Refill { awaits_truncation: false, ..open }, Rows::Keep)),
+            Some(_) => None,
+            None => on_published_rows(target, metadata, offset, services)?,
+        };
+        let Some((refill, rows)) = begun else { return Ok(None) };
+
+        let forked_at_ms = (rows == Rows::Fork).then(now_ms);
+        storing(&Refill { is_announced: true, forked_at_ms, ..refill }, rows, target, metadata).map(Some)
+    })
+}
+
+/// A new refill that takes the records from `offset` on without a truncation. `None` if the table cannot have one.
+fn on_published_rows(
+    target: &Target,
+    metadata: &TableMetadata,
+    offset: i64,
+    services: &Services,
+) -> Result<Option<(Refill, Rows)>, Failure> {
+    let branch = target.published_branch.clone();
+    let rows = if services.settings.keys.mode() == Mode::History { Rows::Begin } else { Rows::Fork };
+    let can_fork = branch == MAIN_BRANCH && metadata.head(RESYNC_BRANCH).is_none();
+
+    // A table without an offset is being taken over, and could not be published.
+    if !target.has_offset() || !can_stage(metadata, &branch) || (rows == Rows::Fork && !can_fork) {
+        return Ok(None);
+    }
+
+    let staging = Staging::begin(metadata, metadata.schema()?, offset, None);
+    Ok(Some((Refill::new(staging, branch), rows)))
+}
+
+/// The commit that stores a refill, and keeps the columns.
+fn storing(refill: &Refill, rows: Rows, target: &Target, metadata: &TableMetadata) -> Result<Transition, Failure> {
+    let schema = loaded(target.table.as_ref())?.metadata().schema()?.clone();
+
+    let mut change = target.offsets.clone().into_change(metadata, &target.offsets_key);
+    change.set_properties.extend([refill.property()]);
+    Ok(Transition { schema, rows, change })
 }
 
 /// `None` if the worker does not say.
@@ -258,10 +311,10 @@ fn can_stage(metadata: &TableMetadata, branch: &str) -> bool {
     metadata.head(branch).is_some() && has_branches && !is_branch_taken
 }
 
-/// Gives readers the staged rows, provided that this `is_due` after a load. `marker_offset` is that of the end marker.
+/// Gives readers the staged rows, provided that this `is_due` after a load.
 fn publish(
     target: &mut Target,
-    marker_offset: Option<i64>,
+    ending: Ending,
     services: &Services,
     assignment: &Assignment,
     is_due: impl Fn(&Target) -> bool,
@@ -272,11 +325,12 @@ fn publish(
 
         let table = loaded(target.table.as_ref())?;
         let schema = staging.schema_to_publish(metadata, table.metadata().schema()?)?;
-        let mut change = with_marker(&target.offsets, marker_offset).into_change(metadata, &target.offsets_key);
+        let mut change = with_marker(&target.offsets, ending).into_change(metadata, &target.offsets_key);
         change.remove_properties.push(refill::PROPERTY.to_owned());
 
         let rows = if services.settings.keys.mode() == Mode::History { Rows::Append } else { Rows::Publish };
-        if let Some(history) = target.history.as_mut().filter(|_| rows == Rows::Append) {
+        let has_truncation = ending == Ending::Truncation || target.refill.as_ref().is_some_and(|it| !it.is_announced);
+        if let Some(history) = target.history.as_mut().filter(|_| rows == Rows::Append && has_truncation) {
             // A missing file fails every query of a history. From the truncation on, no current row depends on it.
             change.removed = table.missing_files(&target.published_branch)?;
             history.note_lost_files(&change.removed, &target.ident);
@@ -293,9 +347,9 @@ fn publish(
 }
 
 /// Notes that the offsets up to an end marker have no change, which a later sink would otherwise miss.
-fn with_marker(offsets: &Offsets, marker_offset: Option<i64>) -> Offsets {
+fn with_marker(offsets: &Offsets, ending: Ending) -> Offsets {
     let mut offsets = offsets.clone();
-    if let Some((numbering, offset)) = offsets.numbering.as_mut().zip(marker_offset) {
+    if let (Some(numbering), Ending::Marker(offset)) = (&mut offsets.numbering, ending) {
         let written_end_offset = numbering.end.saturating_sub(numbering.base);
         numbering.trailing = numbering.trailing.max((offset + 1).saturating_sub(written_end_offset));
     }

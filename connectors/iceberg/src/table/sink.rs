@@ -2,6 +2,7 @@
 
 use super::{
     Maintainer, Services,
+    announcement::Announcements,
     buffer::{Incomplete, Kind, Operation, detached},
     current::Binding,
     history::History,
@@ -12,6 +13,7 @@ use super::{
 use crate::{
     assignment::{Assignment, Owned, Slot},
     config::{Keys, Mode, TableSettings},
+    current::former_columns::FormerColumns,
     error::{Failure, Rejection},
     event::{Action, Event},
     kinds::FIELD_NOT_WRITTEN,
@@ -67,11 +69,13 @@ pub(crate) struct TableSink {
     pub(super) history_of: Option<Arc<str>>,
     /// Only a current table uses it.
     pub(super) binding: Binding,
+    /// Only a change log uses it.
+    pub(super) announcements: Announcements,
     /// Whether the table must be loaded before the next record.
     is_stale: bool,
-    missing_since: Option<Instant>,
+    pub(super) missing_since: Option<Instant>,
     /// Whether the next record defines the columns of the existing table.
-    pub(super) is_provisional: bool,
+    pub(crate) is_provisional: bool,
     /// Where the table's records ended when this task emptied it, because its source table was renamed.
     pub(super) retired_end_offset: Option<i64>,
     /// Whether this task has routed a Debezium event here.
@@ -119,7 +123,7 @@ impl TableSink {
 
         // Users drop the old table of a rename, and nothing could fill it again.
         let was_written = owned.is_trimmed || !owned.table_offsets.is_empty();
-        if was_written && !self.exists() && !self.has_gone_source(services) {
+        if was_written && !self.exists() && owned.announced.gone.is_none() {
             let text = format!("table {} does not exist, although the sink has written its topic before", self.ident);
             // A restart finds the same gap, and must not undo its dismissal.
             let report = gap(Diagnostic::degraded(text)).with_occurrence(format!("missing at {start}"));
@@ -146,6 +150,7 @@ impl TableSink {
             target: None,
             history_of: None,
             binding: Binding::default(),
+            announcements: Announcements::default(),
             is_stale: true,
             missing_since: None,
             is_provisional: false,
@@ -173,7 +178,12 @@ impl TableSink {
         self.target.as_ref().map_or(0, |target| target.buffer.memory_bytes())
     }
 
+    /// An announcement that waits for the next commit counts too.
     pub(crate) fn buffered_records(&self) -> usize {
+        self.buffered_operations() + usize::from(self.announcements.waiting().is_some())
+    }
+
+    fn buffered_operations(&self) -> usize {
         self.target.as_ref().map_or(0, |target| target.buffer.operations.len())
     }
 
@@ -183,6 +193,7 @@ impl TableSink {
             .iter()
             .flat_map(|target| &target.buffer.operations)
             .map(|operation| (operation.slot, operation.offset))
+            .chain(self.announcements.waiting())
     }
 
     pub(crate) fn notes(&self) -> impl Iterator<Item = Diagnostic> {
@@ -194,6 +205,7 @@ impl TableSink {
         self.notes
             .values()
             .chain(self.unwritten.values())
+            .chain(self.announcements.report())
             .chain(lost_files)
             .chain(incompatibilities)
             .cloned()
@@ -222,6 +234,7 @@ impl TableSink {
 
     /// Forgets a partition, with its buffered records.
     pub(crate) fn forget(&mut self, slot: Slot) {
+        self.announcements.forget(slot);
         if let Some(target) = &mut self.target {
             self.notes.remove("waiting");
             target.cursors.remove(&slot);
@@ -251,6 +264,11 @@ impl TableSink {
         }
         for (slot, offset) in &dropped {
             target.cursors.entry(*slot).and_modify(|cursor| cursor.next = *offset);
+        }
+
+        // The announcement is read again after them.
+        for slot in dropped.keys() {
+            self.announcements.forget(*slot);
         }
         target.loaded_keys = None;
         target.buffer.seal();
@@ -315,6 +333,7 @@ impl TableSink {
             .clone()
             .map(|topic| History::new(topic, &loaded.metadata, &target.branch, &services.settings));
         self.is_provisional = self.history_of.is_some() && is_provisional(&loaded.metadata);
+        self.binding.former = FormerColumns::read(&loaded.metadata);
         self.is_stale = true;
         self.target.insert(Box::new(target)).refresh(loaded, services, assignment)?;
         self.is_stale = false;
@@ -358,6 +377,13 @@ impl TableSink {
         services: &Services,
         assignment: &Assignment,
     ) -> Result<(), Failure> {
+        if let Some(announcement) = event.announcement()? {
+            return self.take_announcement(event, &announcement, slot, services, assignment);
+        }
+        if event.has_row() {
+            self.announcements.supersede();
+        }
+
         if self.is_closed(services) {
             self.open(event, services, assignment)?;
         }
@@ -675,7 +701,7 @@ impl TableSink {
 
     /// Commits the buffer. Returns whether this call created a snapshot.
     pub(crate) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
-        let before = self.buffered_records();
+        let before = self.buffered_operations();
         let Some(target) = self.target.as_mut().filter(|_| before > 0) else { return Ok(false) };
         let sources = target.offsets.ends().count();
         let result = target.commit(services, assignment);
@@ -720,7 +746,7 @@ impl TableSink {
                 format!("table {} was replaced, and the connector has continued after its last commit", self.ident);
             self.notes.insert("replaced", gap(Diagnostic::note(text).with_remedy(rewind(services))));
         }
-        self.committed_records += (before - self.buffered_records()) as u64;
+        self.committed_records += (before - self.buffered_operations()) as u64;
         result
     }
 

@@ -19,10 +19,7 @@ impl TableSink {
     pub(super) fn check_skips(&mut self, owned: &Owned, services: &Services) -> Result<(), Failure> {
         let written = self.target.as_ref().filter(|target| target.offsets.get(&owned.partition).is_some());
         let report = match written {
-            Some(target) => {
-                let loss = loss(target, owned, services)?;
-                target.history.as_ref().zip(loss).map(|(history, loss)| history.gap(&loss, &self.ident))
-            }
+            Some(target) => loss(target, owned, services)?.map(|loss| loss.gap(&owned.partition.topic, &self.ident)),
             None => self.skipped_start(owned, services)?,
         };
 
@@ -33,10 +30,10 @@ impl TableSink {
     /// The gap of a table that has got no record, although its topic has changes before the sink's offset.
     fn skipped_start(&self, owned: &Owned, services: &Services) -> Result<Option<Diagnostic>, Failure> {
         let is_untouched = !owned.is_trimmed && owned.table_offsets.is_empty() && owned.first.is_none();
-        let Some(start) = owned.start.filter(|start| is_untouched && *start > 0) else { return Ok(None) };
+        let Some(start) = owned.start.filter(|_| is_untouched && owned.may_lack_start()) else { return Ok(None) };
 
         // Nothing could fill the old table of a rename.
-        if self.has_gone_source(services) || !skips_changes(&*services.context, &owned.partition, 0..start)? {
+        if owned.announced.gone.is_some() || !skips_changes(&*services.context, &owned.partition, 0..start)? {
             return Ok(None);
         }
 

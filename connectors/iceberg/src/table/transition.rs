@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{assignment::Assignment, error::Failure, staging::RESYNC_BRANCH};
 use levada_connector_api::ConnectorError;
-use levada_iceberg::{Change, Schema, Staged, Table, TableMetadata, catalog::CatalogError};
+use levada_iceberg::{Change, Commit, Schema, Staged, Table, TableMetadata, catalog::CatalogError};
 use std::sync::Arc;
 
 /// Attempts to commit while others commit too.
@@ -133,6 +133,32 @@ pub(super) fn commit_all(
         let metadata = target.reload(services, assignment)?;
         let Some(transition) = plan(target, &metadata)? else { return Ok(()) };
         transition.commit(target, &metadata, services, assignment)?;
+    }
+    Err(ConnectorError::retriable("it could not follow its source because of concurrent commits").into())
+}
+
+/// Sets or removes a table property, which needs no snapshot.
+pub(super) fn set_property(
+    target: &mut Target,
+    name: &str,
+    value: Option<&str>,
+    services: &Services,
+    assignment: &Assignment,
+) -> Result<(), Failure> {
+    for _ in 0..MAX_ATTEMPTS {
+        let metadata = target.reload(services, assignment)?;
+        if metadata.properties.get(name).map(String::as_str) == value {
+            return Ok(());
+        }
+
+        let set = value.map(|value| (name.to_owned(), value.to_owned())).into_iter().collect();
+        let removed = Vec::from_iter(value.is_none().then(|| name.to_owned()));
+        let commit = Commit::set_properties(&metadata, &target.branch, set, removed);
+        match services.catalog.commit(&target.ident, &commit.requirements, &commit.updates) {
+            Ok(committed) => return target.refresh(committed, services, assignment),
+            Err(CatalogError::Conflict(_) | CatalogError::Unknown(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     Err(ConnectorError::retriable("it could not follow its source because of concurrent commits").into())
 }

@@ -10,7 +10,6 @@ use super::Running;
 use crate::{
     assignment::Assignment,
     config::{Mode, Settings},
-    empty_tables::EmptyTables,
     lane::Lane,
     moments::Moments,
     route::Router,
@@ -27,7 +26,10 @@ use levada_connector_api::{
 };
 use levada_connector_support::{problems::Problems, serve_target_check};
 use levada_iceberg::catalog::Catalog;
-use levada_table_format::{calls::StopReporter, records::TakesRefillEnds};
+use levada_table_format::{
+    calls::StopReporter,
+    records::{TakesAnnouncements, TakesRefillEnds},
+};
 use std::{
     collections::BTreeMap,
     sync::Arc,
@@ -161,7 +163,6 @@ impl SinkTask for IcebergTask {
             schedule: Schedule::default(),
             moments: Moments::default(),
             upkeep: Upkeep::default(),
-            empty_tables: EmptyTables::default(),
             stop_reporter: StopReporter::default(),
             rewind: None,
             offered: Vec::new(),
@@ -224,11 +225,11 @@ impl SinkTask for IcebergTask {
         if name == TakesRefillEnds::NAME {
             return respond(request, |TakesRefillEnds {}| Ok(self.is_change_log()));
         }
-        if let Some(response) = serve_target_check(name, request, || has_checked_target(running))? {
-            return Ok(Some(response));
+        if name == TakesAnnouncements::NAME {
+            return respond(request, |TakesAnnouncements {}| Ok(self.is_change_log()));
         }
 
-        running.empty_tables.serve(name, request, &running.services, &running.problems)
+        serve_target_check(name, request, || has_checked_target(running))
     }
 
     fn stop(&mut self) {

@@ -1,5 +1,6 @@
 //! Tests of the whole connector, on a Hadoop catalog in a temporary directory.
 
+mod announcements;
 mod changes;
 mod configuration;
 mod current;
@@ -8,7 +9,6 @@ mod exactly_once;
 mod faults;
 mod fillers;
 mod fixture;
-mod former_columns;
 mod history;
 mod isolation;
 mod mirror;

@@ -9,25 +9,31 @@ use super::{
 };
 use crate::staging::RESYNC_BRANCH;
 use levada_connector_api::{
-    SinkRecord, Value,
+    Header, SinkRecord, Value,
     testkit::{GroupOffsets, SinkRun, record},
 };
 use levada_env::{Rng, SeededRng};
 use levada_iceberg::{Change, TableUpdate, new_snapshot_id, now_ms};
-use levada_table_format::records::{DeleteLimit, RefillMark};
+use levada_table_format::records::{DeleteLimit, Description, RefillMark, TableAnnouncement};
 use std::{collections::BTreeMap, path::Path, thread, time::Duration};
 
 const BEGIN: &str = "begin - id=0,v=0";
 const TRUNCATE: &str = "t - id=0,v=0";
+const WRONG: &str = "wrong id id=0,v=0";
 const END: &str = "end";
 const OLD: [&str; 2] = ["r id id=1,v=1", "r id id=2,v=2"];
 const OLD_ROWS: [&str; 2] = ["1|1|r|0", "2|2|r|1"];
 
-/// Like [`change`]. The operation `begin` is a refill's truncation, and `end` is its end marker.
+/// Like [`change`]. The operation `begin` is a refill's truncation, and `end` is its end marker. `wrong` is an
+/// announcement that begins one.
 pub(super) fn marked(topic: &str, offset: i64, line: &str) -> SinkRecord {
     let mut record = if line == END {
         let headers = RefillMark::End(DeleteLimit::OnePercent).headers();
         SinkRecord { headers, ..record(topic, 0, offset, Value::Null) }
+    } else if line.starts_with("wrong") {
+        let mut record = announcement(topic, offset, line, Description::default());
+        record.headers.push(Header::clone(&RefillMark::Begin.headers()[0]));
+        record
     } else if let Some(row) = line.strip_prefix("begin") {
         SinkRecord { headers: RefillMark::Begin.headers(), ..change(topic, offset, &format!("t{row}")) }
     } else {
@@ -38,6 +44,15 @@ pub(super) fn marked(topic: &str, offset: i64, line: &str) -> SinkRecord {
         record.value_schema = Some(row.schema.clone());
     }
     record
+}
+
+/// Announces the columns and the key of a line of [`change`].
+pub(super) fn announcement(topic: &str, offset: i64, line: &str, description: Description) -> SinkRecord {
+    let model = change(topic, offset, line);
+    let Value::Struct(row) = &model.value else { panic!("a change has a row") };
+
+    let header = TableAnnouncement { row: row.schema.clone(), description }.header();
+    SinkRecord { key: model.key, headers: vec![header].into(), ..record(topic, 0, offset, Value::Null) }
 }
 
 /// A topic, and a sink that reads it.
@@ -142,6 +157,51 @@ fn readers_keep_their_rows_and_columns_through_a_change_of_key_and_type() {
             pipeline.assert_settled();
         }
     }
+}
+
+#[test]
+fn an_announcement_hides_the_changes_on_top_of_the_old_rows_until_the_end_marker() {
+    let new = [WRONG, "u id id=1,v=3", WRONG, "d id id=2,v=0", "c id id=4,v=4"];
+
+    for keys in [&current::KEYS[..], &history::KEYS[..]] {
+        for crashes in [false, true] {
+            let mut pipeline = Pipeline::new(keys);
+            pipeline.send(&[OLD[0], OLD[1], "r id id=3,v=3"]);
+            let old = pipeline.rows();
+
+            for line in new {
+                pipeline.send(&[line]);
+                assert_eq!(pipeline.rows(), old, "after {line}");
+                assert!(pipeline.group[&partition(0)].1.contains("refill=3"));
+
+                if crashes {
+                    pipeline.crash();
+                }
+            }
+
+            pipeline.send(&[END]);
+            if keys == current::KEYS {
+                assert_eq!(pipeline.rows(), ["1|3|u|4", "3|3|r|2", "4|4|c|7"]);
+            } else {
+                assert_eq!(pipeline.rows().len(), 6);
+            }
+            pipeline.assert_settled();
+        }
+    }
+}
+
+#[test]
+fn an_announced_refill_does_not_delay_an_erasure() {
+    let mut pipeline = Pipeline::new(&[&current::KEYS[..], &[("iceberg.maintenance.erase-within-ms", "150")]].concat());
+    pipeline.send(&OLD);
+
+    let files = pipeline.files();
+    pipeline.send(&["d id id=1,v=0", WRONG]);
+    pipeline.erase(&files);
+
+    pipeline.send(&[END]);
+    assert_eq!(pipeline.rows(), OLD_ROWS[1..]);
+    pipeline.assert_settled();
 }
 
 #[test]
@@ -301,26 +361,28 @@ impl Model {
     fn next(&mut self, random: &SeededRng, is_history: bool) -> String {
         let offset = self.visible.len() as u64;
         let id = random.below(4);
-        let (operation, id) = match random.below(12) {
+        let (operation, id) = match random.below(14) {
             _ if offset == 0 => ("c", id),
             0 | 1 => ("begin", 0),
             2 | 3 => ("end", 0),
             4 => ("t", 0),
             5 | 6 => ("d", id),
             7 | 8 => ("u", id),
+            9 | 10 => ("wrong", 0),
             _ => ("r", id),
         };
 
         let row = format!("{id}|0|{}|{offset}", if operation == "begin" { "t" } else { operation });
         match operation {
-            "end" => {}
+            "end" | "wrong" => {}
             _ if is_history => drop(self.written.insert(offset, row)),
             "begin" | "t" => self.written.clear(),
             "d" => drop(self.written.remove(&id)),
             _ => drop(self.written.insert(id, row)),
         }
 
-        self.is_refilling = operation == "begin" || (self.is_refilling && !matches!(operation, "end" | "t"));
+        self.is_refilling =
+            matches!(operation, "begin" | "wrong") || (self.is_refilling && !matches!(operation, "end" | "t"));
         let mut rows = match self.visible.last() {
             Some(old) if self.is_refilling => old.clone(),
             _ => self.written.values().cloned().collect(),

@@ -1,0 +1,296 @@
+//! Follows the announcements in the topic of a history or a current table.
+//!
+//! What needs an order with the rows happens at once: the table is staged, and loses its former columns. Its creation and
+//! its new columns wait for the next commit, as a buffered record does. A row that comes first brings them itself, and so
+//! saves that commit. Only a row may replace a column, because the table then needs its rows again.
+
+use super::{
+    Services, TableSink,
+    alteration::{Alteration, alter},
+    detached,
+    history::Loss,
+    refill,
+    target::{Target, loaded},
+};
+use crate::{
+    announced::Announced,
+    assignment::{Assignment, Owned, Slot},
+    config::{Mode, Settings},
+    current::Shape,
+    error::{self, Failure, Rejection, TableGone},
+    event::Event,
+    kinds::EMPTY_TABLE_MISSING,
+    row::{
+        following::{self, Rules},
+        schema,
+    },
+};
+use levada_connector_api::{self as connect, Diagnostic, ErrorKind, Headers, SinkRecord, Value};
+use levada_iceberg::Schema;
+use levada_table_format::records::{RefillMark, TableAnnouncement};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The pause after a table has rejected its announced columns.
+const RETRY: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 15 });
+
+/// What the announcements after a table's last row still ask for.
+#[derive(Default)]
+pub(super) struct Announcements {
+    unapplied: Option<Box<Unapplied>>,
+    /// Set during a round that ends at a cut. An announcement from this offset on waits for the next.
+    pub cut_offset: Option<i64>,
+    /// Whether an announcement has led to the report that the table lacks its first changes.
+    has_reported_start: bool,
+}
+
+/// The last of several announcements in a row.
+struct Unapplied {
+    slot: Slot,
+    /// The offset of the first of them.
+    first_offset: i64,
+    offset: i64,
+    /// A record with the announced schemas, and without values. `None` if they are not those of a table's next rows.
+    model: Option<SinkRecord>,
+    /// Set after a lasting failure, with the time of the next attempt. The group's offset then no longer waits.
+    failure: Option<(Instant, Diagnostic)>,
+}
+
+impl Announcements {
+    /// The partition and the offset of the announcements that wait for a commit.
+    pub(super) fn waiting(&self) -> Option<(Slot, i64)> {
+        let unapplied = self.unapplied.as_ref().filter(|unapplied| unapplied.failure.is_none())?;
+        Some((unapplied.slot, unapplied.first_offset))
+    }
+
+    /// They count as one buffered record.
+    pub(super) fn count_below(&self, end_offset: Option<i64>) -> usize {
+        usize::from(self.waiting().is_some_and(|(_, offset)| end_offset.is_none_or(|end| offset < end)))
+    }
+
+    pub(super) fn report(&self) -> Option<&Diagnostic> {
+        self.unapplied.as_ref()?.failure.as_ref().map(|(_, report)| report)
+    }
+
+    /// Takes a row, which shows the columns itself.
+    #[inline]
+    pub(super) fn supersede(&mut self) {
+        self.unapplied = None;
+    }
+
+    pub(super) fn forget(&mut self, slot: Slot) {
+        self.unapplied.take_if(|unapplied| unapplied.slot == slot);
+        self.has_reported_start = false;
+    }
+}
+
+impl TableSink {
+    /// Takes an announcement, unless the table has a later record.
+    pub(super) fn take_announcement(
+        &mut self,
+        event: &Event<'_>,
+        announcement: &TableAnnouncement,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let Some(owned) = assignment.get(slot) else { return Ok(()) };
+        let TableAnnouncement { row, description } = announcement;
+        let offset = event.record.offset();
+        let begins = RefillMark::of(event.record.headers()) == Some(RefillMark::Begin);
+
+        // A table's first announcement needs no request.
+        let may_have_former = self.exists() || !owned.table_offsets.is_empty() || !description.former_fields.is_empty();
+        let follows_former = services.settings.keys.mode() == Mode::Current && may_have_former && !description.is_gone;
+
+        if (begins || follows_former) && !self.load_for_announcement((slot, owned), offset, services, assignment)? {
+            return Ok(());
+        }
+        if begins {
+            self.after_flush(services, assignment, |target| {
+                refill::begin_announced(target, (slot, offset), services, assignment)
+            })?;
+        }
+        if follows_former {
+            self.take_former_columns(announcement, offset, services, assignment)?;
+        }
+
+        let describes_rows = !description.is_gone && !description.is_transformed;
+        let model = describes_rows.then(|| model(event, row));
+        let first_offset = self.announcements.waiting().map_or(offset, |(_, first)| first.min(offset));
+        self.announcements.unapplied = Some(Box::new(Unapplied { slot, first_offset, offset, model, failure: None }));
+        Ok(())
+    }
+
+    /// Returns whether the announcement at `offset` concerns the table as it is now.
+    fn load_for_announcement(
+        &mut self,
+        (slot, owned): (Slot, &Owned),
+        offset: i64,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<bool, Failure> {
+        self.load(services, assignment)?;
+        let Some(target) = &self.target else { return Ok(true) };
+        if !target.lacks_record(slot, offset) || target.offsets.has_other_than(&owned.partition) {
+            return Ok(false);
+        }
+
+        // The next commit of the group's offset removes the evidence of a skip.
+        if target.has_offset() {
+            self.check_skips(owned, services)?;
+        }
+        Ok(true)
+    }
+
+    /// Creates the table or adds its columns, if an announcement is due. The records before it must be committed.
+    pub(crate) fn apply_announced(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let is_eligible = self.announcements.count_below(self.announcements.cut_offset) > 0;
+        let is_due = is_eligible || self.announcement_retry_at().is_some_and(|at| at <= Instant::now());
+        let Some(mut unapplied) = self.announcements.unapplied.take_if(|_| is_due) else { return Ok(()) };
+
+        let Err(failure) = self.apply(&unapplied, services, assignment) else { return Ok(()) };
+        let outcome = if is_lasting(&failure) {
+            let error = failure.of_table(&self.ident).message;
+            let text =
+                format!("an empty or idle table could not be created or migrated, which is tried again: {error}");
+            let report = Diagnostic::note(text).with_kind(EMPTY_TABLE_MISSING);
+
+            let topic = self.history_of.as_deref().unwrap_or_default();
+            unapplied.failure = Some((Instant::now() + RETRY, report.with_topic(topic)));
+            Ok(())
+        } else {
+            Err(failure)
+        };
+        self.announcements.unapplied = Some(unapplied);
+        outcome
+    }
+
+    fn apply(&mut self, unapplied: &Unapplied, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let Unapplied { slot, offset, .. } = *unapplied;
+        let Some(owned) = assignment.get(slot) else { return Ok(()) };
+        if !self.load_for_announcement((slot, owned), offset, services, assignment)? {
+            return Ok(());
+        }
+        self.check_start(owned, offset);
+
+        let Some(model) = unapplied.model.as_ref().map(Event::plain) else { return Ok(()) };
+        let keys = &services.settings.keys;
+        match self.target.as_deref_mut() {
+            None if keys.auto_create => self.create_empty(&model, services, assignment),
+            Some(_) if self.is_provisional => self.create_empty(&model, services, assignment),
+            Some(target) if keys.evolve => add_columns(target, &model, offset, services, assignment),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reports the gap of a table that has no record of its topic, because no row may follow that shows it.
+    fn check_start(&mut self, owned: &Owned, offset: i64) {
+        let target = self.target.as_deref();
+        let is_checked = self.announcements.has_reported_start || target.is_some_and(Target::has_offset);
+        if is_checked || owned.announced.gone.is_some() {
+            return;
+        }
+
+        let is_empty = target.and_then(|target| target.history.as_ref()).is_none_or(|history| history.was_empty);
+        let loss = if target.and_then(|target| target.offsets.numbering).is_some_and(|numbering| numbering.end > 0) {
+            Loss::Discontinuity
+        } else if owned.may_lack_start() {
+            Loss::LateStart { empty_start: is_empty.then(|| owned.begins_at(offset)) }
+        } else {
+            return;
+        };
+
+        self.notes.insert("history", loss.gap(&owned.partition.topic, &self.ident));
+        self.announcements.has_reported_start = true;
+    }
+
+    /// When a failed announcement is tried again.
+    pub(crate) fn announcement_retry_at(&self) -> Option<Instant> {
+        self.announcements.unapplied.as_ref()?.failure.as_ref().map(|(at, _)| *at)
+    }
+
+    /// Adds what the table knows to the facts that the group's offset stores.
+    pub(crate) fn note_announced(&self, announced: &mut Announced) {
+        let failed = self.announcements.unapplied.as_ref().filter(|unapplied| unapplied.failure.is_some());
+
+        announced.unapplied_offset = failed.map(|unapplied| unapplied.offset);
+        announced.is_start_known |= self.announcements.has_reported_start;
+        announced.lacks_table = !self.exists() && (announced.lacks_table || self.missing_since.is_some());
+    }
+}
+
+/// Whether a failure would last until a user acts. It stops no table, because no row is lost.
+fn is_lasting(failure: &Failure) -> bool {
+    match failure {
+        Failure::Record(_) => true,
+        Failure::Task(error) => {
+            error.kind != ErrorKind::Retriable && error::is_confined(error) && !TableGone::marks(error)
+        }
+        Failure::Rewind(_) | Failure::Table(_) => false,
+    }
+}
+
+/// A record like those that follow an announcement, with null in each field of its value.
+fn model(event: &Event<'_>, row: &Arc<connect::Schema>) -> SinkRecord {
+    SinkRecord {
+        value: Value::structure(Arc::clone(row), vec![Value::Null; row.fields.len()]),
+        value_schema: Some(Arc::clone(row)),
+        headers: Headers::new(),
+        ..detached(&event.record.unpack())
+    }
+}
+
+/// Adds the columns of `model` that the table lacks.
+fn add_columns(
+    target: &mut Target,
+    model: &Event<'_>,
+    offset: i64,
+    services: &Services,
+    assignment: &Assignment,
+) -> Result<(), Failure> {
+    let needed = |target: &Target, last_field_id| -> Result<_, Rejection> {
+        let stored = target.mapper.schema();
+        let evolved = evolved(stored, last_field_id, model, &services.settings)?;
+        Ok(evolved.and_then(|evolved| with_new_columns(stored, evolved)))
+    };
+    if needed(target, target.mapper.schema().highest_field_id())?.is_none() {
+        return Ok(());
+    }
+
+    target.altered_end_offset = Some(offset + 1);
+    alter(target, services, assignment, |target| {
+        let last_field_id = loaded(target.table.as_ref())?.metadata().last_column_id;
+        Ok(needed(target, last_field_id)?.map(Alteration::new))
+    })
+}
+
+/// The schema that a record like `model` would give the table.
+fn evolved(
+    stored: &Schema,
+    last_field_id: i32,
+    model: &Event<'_>,
+    settings: &Settings,
+) -> Result<Option<Schema>, Rejection> {
+    let keys = &settings.keys;
+    if keys.mode() != Mode::Current {
+        return schema::evolve(stored, last_field_id, model.row, keys);
+    }
+
+    let old_row = Shape::of(model, settings)?.old_row(settings);
+    following::follow(stored, model.row, Rules { keys, old_row, is_empty: false, kept: &[], last_field_id })
+}
+
+/// `stored` with the columns that only `evolved` has, in their places. `None` if there are none.
+fn with_new_columns(stored: &Schema, evolved: Schema) -> Option<Schema> {
+    let mut fields = stored.fields.clone();
+    for (index, field) in evolved.fields.into_iter().enumerate() {
+        if stored.fields.iter().all(|old| old.id != field.id && old.name != field.name) {
+            fields.insert(index.min(fields.len()), field);
+        }
+    }
+
+    (fields.len() > stored.fields.len()).then(|| Schema::new(fields, stored.identifier_field_ids.clone()))
+}
