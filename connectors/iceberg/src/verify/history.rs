@@ -3,7 +3,7 @@
 use super::{
     audit::{Reads, lost_or_failed},
     cells,
-    snapshot::{Snapshot, load, places},
+    snapshot::{Snapshot, load, places, written_schema},
 };
 use crate::{
     config::{Mode, Settings},
@@ -125,7 +125,7 @@ impl HistoryVerifier {
 
     fn describe(&self, name: &str, event: &Event<'_>) -> Result<Known, Failure> {
         let keys = &self.settings.keys;
-        let stored = self.load(name)?.map(|loaded| loaded.metadata.schema().cloned()).transpose()?;
+        let stored = self.load(name)?.map(|loaded| written_schema(&loaded, name, &self.settings)).transpose()?;
         let schema = match &stored {
             Some(schema) => schema.clone(),
             None => schema::create(event, keys, self.settings.table(name))?.0,

@@ -1,4 +1,7 @@
 //! Reads the current snapshot of a table, while its maintenance waits.
+//!
+//! A change log's table is read as it will be once its refill is published. A repair in place ends only after a comparison
+//! has found those rows equal, so that comparison cannot wait for the end marker.
 
 use super::audit::{Reads, may_have_rows};
 use crate::{
@@ -6,10 +9,11 @@ use crate::{
     error::Failure,
     mirror::State,
     refill::Refill,
+    staging::RESYNC_BRANCH,
 };
 use levada_connector_api::{ConnectorError, Result, Value, verify::Column};
 use levada_iceberg::{
-    Error, Field, MAIN_BRANCH, Schema, Table,
+    Error, Field, MAIN_BRANCH, Schema, Table, TableMetadata,
     catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
     storage::StorageError,
 };
@@ -49,10 +53,11 @@ impl Drop for Pin<'_> {
 /// Loads a table from the catalog, if it exists.
 type Load<'a> = &'a dyn Fn() -> Result<Option<LoadedTable>, Failure>;
 
-/// The head of a table's commit branch.
+/// The rows that a sink has committed to a table.
 pub(super) struct Snapshot<'a> {
     table: Table,
-    id: i64,
+    /// The snapshots that have them.
+    ids: Vec<i64>,
     schema: &'a Schema,
     load: Load<'a>,
     reads: &'a Reads,
@@ -67,6 +72,26 @@ fn fields_beyond(schema: &Schema, other: &Schema) -> Vec<Field> {
     schema.fields.iter().filter(|field| !other.fields.contains(field)).cloned().collect()
 }
 
+/// The schema in which the sink writes a table. During a refill, that is not the published one.
+pub(super) fn written_schema(loaded: &LoadedTable, name: &str, settings: &Settings) -> Result<Schema, Failure> {
+    Ok(written_metadata(loaded, refill_of(loaded, name, settings).as_ref()).schema()?.clone())
+}
+
+fn written_metadata(loaded: &LoadedTable, refill: Option<&Refill>) -> Arc<TableMetadata> {
+    let mut metadata = Arc::clone(&loaded.metadata);
+    if let Some(refill) = refill {
+        refill.staging.select_schema(&mut metadata);
+    }
+    metadata
+}
+
+fn refill_of(loaded: &LoadedTable, name: &str, settings: &Settings) -> Option<Refill> {
+    match settings.keys.mode() {
+        Mode::History | Mode::Current => Refill::of_branch(&loaded.metadata, &settings.table(name).branch),
+        Mode::Plain | Mode::Mirror => None,
+    }
+}
+
 impl<'a> Snapshot<'a> {
     /// Returns `None` if the table is missing or has no commit. Fails unless the schema `described` still has all its values.
     pub(super) fn open(
@@ -78,9 +103,11 @@ impl<'a> Snapshot<'a> {
     ) -> Result<Option<Self>, Failure> {
         let pin = (!reads.options.is_background).then(|| Pin::new(name));
         let loaded = load()?;
-        let stored = loaded.as_ref().map(|loaded| loaded.metadata.schema()).transpose()?;
+        let refill = loaded.as_ref().and_then(|loaded| refill_of(loaded, name, settings));
+        let metadata = loaded.as_ref().map(|loaded| written_metadata(loaded, refill.as_ref()));
+        let stored = metadata.as_ref().map(|metadata| metadata.schema()).transpose()?;
 
-        // An idle table gets a new column without a record, and a current table drops a former one. No barrier waits for that.
+        // A migration since the barrier may have added a column, or dropped one from a current table.
         let altered = || ConnectorError::fatal("it was created or altered during the run");
         let added = match stored.zip(described) {
             _ if stored == described => Vec::new(),
@@ -91,24 +118,27 @@ impl<'a> Snapshot<'a> {
             _ => return Err(altered().into()),
         };
 
-        let Some((loaded, schema)) = loaded.zip(described) else { return Ok(None) };
-        let metadata = &loaded.metadata;
-        let is_staging = match settings.keys.mode() {
-            Mode::Plain => false,
-            Mode::Mirror => State::read(metadata)?.is_some_and(|state| state.resync.is_some()),
-            Mode::History | Mode::Current => Refill::of_branch(metadata, &settings.table(name).branch).is_some(),
-        };
-        if is_staging {
+        let Some(((loaded, metadata), schema)) = loaded.zip(metadata).zip(described) else { return Ok(None) };
+        if settings.keys.mode() == Mode::Mirror && State::read(&metadata)?.is_some_and(|state| state.resync.is_some()) {
             return Err(ConnectorError::retriable("it is being resynchronized").into());
         }
 
-        let table = Table::new(Arc::clone(metadata), Arc::clone(&loaded.storage), settings.write_properties.clone())?;
+        let table = Table::new(Arc::clone(&metadata), Arc::clone(&loaded.storage), settings.write_properties.clone())?;
 
         // A branch without a commit starts from the main branch.
-        let head = metadata.head(&settings.table(name).branch).or_else(|| metadata.head(MAIN_BRANCH));
-        let Some(head) = head else { return Ok(None) };
+        let published = metadata.head(&settings.table(name).branch).or_else(|| metadata.head(MAIN_BRANCH));
+        let staged = refill.and_then(|_| metadata.head(RESYNC_BRANCH));
+
+        // The staged rows are going to be added to a history, and to replace those of a current table.
+        let heads =
+            if settings.keys.mode() == Mode::History { [published, staged] } else { [staged.or(published), None] };
+        let ids: Vec<_> = heads.into_iter().flatten().map(|head| head.snapshot_id).collect();
+        if ids.is_empty() {
+            return Ok(None);
+        }
+
         let skips_files = settings.keys.mode() != Mode::History;
-        let snapshot = Self { table, id: head.snapshot_id, schema, load, reads, skips_files, _pin: pin };
+        let snapshot = Self { table, ids, schema, load, reads, skips_files, _pin: pin };
 
         // The comparison does not know the added columns, so it is right only if they are empty.
         if !added.is_empty() {
@@ -126,7 +156,7 @@ impl<'a> Snapshot<'a> {
     /// Passes these columns of each row. If another process expires the snapshot meanwhile, the error is retriable.
     /// A missing or damaged file is a data error, by which the worker knows that the table is unreadable.
     pub(super) fn scan(&self, fields: &[Field], each: &mut dyn FnMut(&[Value]) -> Result<()>) -> Result<(), Failure> {
-        let is_expired = |now: LoadedTable| now.metadata.snapshot(self.id).is_none();
+        let is_expired = |now: LoadedTable| self.ids.iter().any(|id| now.metadata.snapshot(*id).is_none());
         let failed = |error: Error| match error {
             Error::EqualityDeletes { .. } => Failure::from(ConnectorError::config(error.to_string())),
             _ if (self.load)().ok().flatten().is_some_and(is_expired) => {
@@ -138,7 +168,11 @@ impl<'a> Snapshot<'a> {
             error => error.into(),
         };
 
-        let mut files = self.table.live_files_at(self.id).map_err(failed)?.data;
+        let mut files = Vec::new();
+        for id in &self.ids {
+            files.extend(self.table.live_files_at(*id).map_err(failed)?.data);
+        }
+
         if let Some(range) = self.reads.options.range.as_ref().filter(|_| self.skips_files)
             && let Some(key) = self.schema.fields.iter().find(|field| field.name == range.column)
         {
