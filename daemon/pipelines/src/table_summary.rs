@@ -42,7 +42,7 @@ pub(crate) fn unverified(tables: &[TableStatus], topics: &[String]) -> Vec<Strin
     let lacks_result =
         |table: &&TableStatus| table.verdict.is_none() && (last_proof.is_none() || table.equal_at_ms < last_proof);
 
-    // A table that has never had a row has no topic, and no copy to compare.
+    // A table that has had neither a row nor an announcement has no topic, and no copy to compare.
     let has_copy = |table: &&TableStatus| table.topic.as_ref().is_some_and(|topic| topics.binary_search(topic).is_ok());
 
     let active = tables.iter().filter(|table| table.standing.flow != Flow::Ended);

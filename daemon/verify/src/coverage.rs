@@ -18,7 +18,7 @@ use std::{
     sync::Arc,
 };
 
-/// The offsets without a row that may lie between two rows: a tombstone, and the marker of a transaction.
+/// The offsets without a row that may lie before a row: a tombstone or an announcement, and the marker of a transaction.
 const MAX_SKIPPED: i64 = 2;
 /// The limit of the separate ranges (invariant 9).
 const MAX_RANGES: usize = 1 << 20;
@@ -76,7 +76,7 @@ impl Positions {
         }
         holes.push(next..end_offset);
 
-        // No marker precedes the first record.
+        // Even a short hole at the start is checked, because a topic may begin with a row.
         holes.retain(|hole| !hole.is_empty() && (hole.start == 0 || hole.end - hole.start > MAX_SKIPPED));
         Some(holes)
     }
@@ -84,6 +84,11 @@ impl Positions {
 
 fn base_of(position: i64) -> i64 {
     position.saturating_sub(position.rem_euclid(BASE_STEP))
+}
+
+/// Whether a hole is no more than what precedes the first row of an announced table.
+fn may_be_first_announcement(hole: &Range<i64>) -> bool {
+    hole.start == 0 && hole.end <= MAX_SKIPPED
 }
 
 /// Why a scan may not have seen a whole log.
@@ -155,6 +160,9 @@ impl Coverage {
         let log = Log { host: sink.host, control };
         for hole in holes {
             if hole.start < *start {
+                if may_be_first_announcement(&hole) {
+                    continue;
+                }
                 return Ok(Some(Doubt::Hole(hole)));
             }
 
@@ -212,6 +220,11 @@ mod tests {
             assert_eq!(holes(base, &[2, 3, 7, 8], None, 12), [(0, 2), (4, 7), (9, 12)]);
         }
         assert_eq!(holes(0, &[], None, 2), [(0, 2)]);
+    }
+
+    #[test]
+    fn an_expired_announcement_before_the_first_row_is_no_missing_file() {
+        assert_eq!([0..1, 0..2, 0..3, 4..6].map(|hole| may_be_first_announcement(&hole)), [true, true, false, false]);
     }
 
     #[test]

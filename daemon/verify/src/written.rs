@@ -7,6 +7,7 @@ use crate::{
 };
 use levada_bus::ConsumedRecord;
 use levada_connector_api::{ErrorKind, Result, Value};
+use levada_table_format::records::is_announcement;
 use std::{collections::BTreeSet, sync::Arc};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -39,7 +40,8 @@ impl WrittenKeys {
         let starts: Offsets = positions.iter().map(|position| (position.partition.clone(), position.start)).collect();
         let ends: Offsets = positions.into_iter().map(|position| (position.partition, position.end)).collect();
         log.read(&starts, &ends, |fetched| {
-            for raw in &fetched.records {
+            // No row of the source has the key of an announcement.
+            for raw in fetched.records.iter().filter(|raw| !is_announcement(&raw.headers)) {
                 for (word, mask) in keys.bits(sink, &fetched.partition.topic, raw)?.into_iter().flatten() {
                     keys.filter[word] |= mask;
                 }
