@@ -38,6 +38,8 @@
 //!    `comparison` follows a comparison.
 //! 5. The outcome is stored as a `Review` that settles the revision. The next step finds no open change, so the report
 //!    ends. A dismissal ends it in the same way (`closing`).
+//! 6. After a change of existing values, the change logs have kept the previous table for their readers. The worker now has
+//!    the source write the end marker (`planning/repair_end.rs`), and the report lasts until each log has committed that.
 //!
 //! # How rows are sent again
 //! | Term | Who begins it | What is sent | What the sink does |
@@ -64,9 +66,9 @@ pub use completeness::{
     Service, SinkFacts, Stage, TableFit, TableStatus, TopicState, Wait, WallClock, mirror_copy,
 };
 pub use execution::{
-    Baseline, Batch, Command, Dismissal, Interruption, InvalidRequest, MAX_LOG_REPORTS, Publication, ReceiptRead,
-    Reconciler, Rejection, Response, ResyncRequest, ResyncSink, ResyncTable, RunPhase, RunReport, Schedule,
-    StoppedRepair,
+    Baseline, Batch, Command, Dismissal, FirstRows, Interruption, InvalidRequest, MAX_LOG_REPORTS, Publication,
+    ReceiptRead, Reconciler, Rejection, Response, ResyncRequest, ResyncSink, ResyncTable, RunPhase, RunReport,
+    Schedule, StoppedRepair,
 };
 pub use pipeline::{Application, Connector, Halt, Pipeline, Role, Sink, SinkGaps, Source, Subscription};
 pub use planning::{

@@ -1,7 +1,7 @@
 //! Executes the reconciler's commands, and collects the responses of those that run in the background.
 
-use super::{audit, comparison, delegation, host::RepairHost, model::Resync};
-use crate::monitor::Runs;
+use super::{audit, comparison, delegation, first_rows, host::RepairHost, model::Resync};
+use crate::monitor::{Runs, demand_commit};
 use levada_bus::BoxFuture;
 use levada_connect::{herder::HerderError, store::TaskRequest};
 use levada_connector_api::SourcePartition;
@@ -117,9 +117,11 @@ impl Executor {
                 Command::CloseGaps { sink, ids } => host.close_gaps(&sink, &ids).await,
                 Command::Signal { id, text } => self.deliver(source, Some((id, text))),
                 Command::DemandCommit => self.deliver(source, None),
+                Command::DemandSinkCommit(sink) => self.demand_sink_commit(sink),
                 Command::ReadReceipt { ticket, server } => self.read_receipt(source, ticket, server),
                 Command::ListReaders => self.list_readers(source),
                 Command::FindTopic(topic) => self.find_topic(source, topic),
+                Command::FindFirstRows { ticket, sink, starts } => self.find_first_rows(source, ticket, sink, starts),
                 Command::Compare(request) => self.compare(source, request),
                 Command::CancelComparison(ticket) => self.cancel_comparison(ticket),
                 Command::StepAgain => steps_again = true,
@@ -184,6 +186,12 @@ impl Executor {
         self.host.deliver(&TaskRequest { connector: source.to_owned(), signal });
     }
 
+    /// The sink may run on another worker, and the request to that one must not delay the step.
+    fn demand_sink_commit(&self, sink: String) {
+        let host = self.host.clone();
+        tokio::spawn(async move { demand_commit(&host.monitor, &sink).await });
+    }
+
     fn in_background(&self, source: &str, work: impl Future<Output = Option<Response>> + Send + 'static) {
         let inbox = Arc::clone(&self.inbox);
         let source = source.to_owned();
@@ -229,6 +237,14 @@ impl Executor {
         self.in_background(source, async move {
             let is_missing = time::timeout(TIMEOUT, host.is_topic_missing(&topic)).await.ok()?;
             is_missing.then_some(Response::MissingTopic(topic))
+        });
+    }
+
+    fn find_first_rows(&self, source: &str, ticket: Ticket, sink: String, starts: BTreeMap<String, i64>) {
+        let host = self.host.clone();
+
+        self.in_background(source, async move {
+            Some(Response::FirstRows(ticket, first_rows::find(&host, &sink, &starts).await))
         });
     }
 

@@ -194,7 +194,6 @@ async fn describe_sink(
         gaps: host.gaps(name),
         unequal_tables: host.monitor.last_verification(name).map(|last| last.unequal_tables()).unwrap_or_default(),
         dismissals: host.view().dismissals(name),
-        uncreated_topics: BTreeSet::new(),
         positions,
     };
     (sink, profile)

@@ -14,6 +14,7 @@ mod driver;
 mod error;
 mod executor;
 mod facts;
+mod first_rows;
 mod forecast;
 mod freshness;
 mod host;

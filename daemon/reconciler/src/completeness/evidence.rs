@@ -36,7 +36,7 @@ pub(crate) fn of_mirror(facts: &TableFacts, sink: &CopyFacts) -> BTreeSet<Reason
 /// The same for a table in a change log.
 pub(crate) fn of_log(facts: &TableFacts, log: &CopyFacts, unread: &UnreadTables) -> BTreeSet<Reason> {
     present([
-        (Reason::Repair, log.is_refilling),
+        (Reason::Repair, log.is_refilling || facts.awaits_marker(log)),
         (Reason::Outdated, facts.needs_rows(log)),
         (Reason::Snapshot, is_unread(facts, unread)),
     ])
@@ -121,12 +121,9 @@ impl<'a> SinkEvidence<'a> {
         // A cut would say that the table has never had a row. Only a working sink gets a gap for a deleted topic, and
         // for a new one only with its first record.
         let is_lost = |topic: &String| is_written(topic) && !self.with_records.contains(topic.as_str());
-        let lacks_column = |topic: &String| is_written(topic) && self.sink.uncreated_topics.contains(topic);
 
-        let mut reasons = present([
-            (Reason::EmptyTopic, !self.pipeline.is_mirror() && topics.first().is_some_and(is_lost)),
-            (Reason::CatchingUp, topics.iter().any(lacks_column)),
-        ]);
+        let mut reasons =
+            present([(Reason::EmptyTopic, !self.pipeline.is_mirror() && topics.first().is_some_and(is_lost))]);
         reasons.extend(&self.of_all_tables);
         reasons
     }

@@ -1,7 +1,7 @@
 //! Finds the refills whose end marker a sink will never get, so that its table would stay as it is (invariant 23).
 //!
 //! A sink's offset names an open refill. If that offset is proven to have all that the source sent up to a later time, at
-//! which the source was not reading the table, the marker is lost: to a transform, a skip, or a source's lost offsets.
+//! which the table was neither being read nor withheld for a repair, the marker is lost: to a skip, or a source's lost offsets.
 
 use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_status::standing::Reason;

@@ -99,11 +99,7 @@ impl Freshness {
             return self.observe(&sample, &positions, true, now_ms);
         }
 
-        let written = &pipeline.source.connector.topics;
-        add_unused_topics(&mut positions, &sample, written);
-
-        let is_uncreated = |topic: &str| sink.uncreated_topics.contains(topic) && !written.contains(topic);
-        positions.retain(|position| !is_uncreated(&position.partition.topic));
+        add_unused_topics(&mut positions, &sample, &pipeline.source.connector.topics);
 
         // Only a working sink notices that its files or its bucket are gone.
         self.observe(&sample, &positions, sink.connector.is_working, now_ms);
@@ -205,7 +201,8 @@ fn doubt_reread_tables(pipeline: &Pipeline, sample: &mut Sample) {
     }
 }
 
-/// A change log's table has no topic until its first row, and is complete without one. A deleted topic is `written`.
+/// A table that its source has not announced, as before an upgrade, has no topic until its first row, and is complete
+/// without one. A deleted topic is `written`.
 fn add_unused_topics(positions: &mut Vec<SinkPosition>, sample: &Sample, written: &BTreeSet<String>) {
     let mut unused: BTreeSet<_> = sample.copies.iter().flat_map(|copy| &copy.topics).map(String::as_str).collect();
     for topic in positions.iter().map(|position| &*position.partition.topic).chain(written.iter().map(String::as_str)) {

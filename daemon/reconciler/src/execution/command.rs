@@ -85,6 +85,8 @@ pub enum Command {
     },
     /// Asks the source's task to commit.
     DemandCommit,
+    /// Asks this sink to commit.
+    DemandSinkCommit(String),
     /// Starts to read the source's stored position, which yields a [`Response::Receipt`].
     ReadReceipt {
         /// Identifies the response.
@@ -96,6 +98,15 @@ pub enum Command {
     ListReaders,
     /// Starts to look for a topic, which may yield a [`Response::MissingTopic`].
     FindTopic(String),
+    /// Starts to read topics up to their first row events, which yields a [`Response::FirstRows`].
+    FindFirstRows {
+        /// Identifies the response.
+        ticket: Ticket,
+        /// The sink whose credentials are used.
+        sink: String,
+        /// The offset at which the read of each topic begins.
+        starts: BTreeMap<String, i64>,
+    },
     /// Starts a comparison, which yields a [`Response::Compared`] even if it is cancelled.
     Compare(CompareRequest),
     /// Cancels a comparison.
@@ -113,9 +124,15 @@ pub enum Response {
     Readers(Option<Readers>),
     /// The cluster has no such topic.
     MissingTopic(String),
+    /// The result of [`Command::FindFirstRows`].
+    FirstRows(Ticket, FirstRows),
     /// The result of [`Command::Compare`].
     Compared(Ticket, Compared),
 }
+
+/// By topic, the offset of the first record that is not an announcement, if there is one. A topic that could not be read is
+/// left out.
+pub type FirstRows = BTreeMap<String, Option<i64>>;
 
 /// The reports of one source.
 #[derive(Clone, Debug, Default)]

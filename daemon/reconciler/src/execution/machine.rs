@@ -4,19 +4,19 @@ use super::{
     audit::{Auditor, Circumstances},
     command::{Command, Response},
     comparison::{Comparison, Scope},
-    doubt_signals::DoubtSignals,
-    logs::{absence::Absences, refilling::Refilling, resumption},
+    logs::{absence::Absences, end_markers, refilling::Refilling, resumption},
     rejection::{Interruption, MAX_RUNS, Rejection},
     request::{Plan, ResyncRequest},
     run::Run,
     run_report::{RunPhase, RunReport},
     schedule::{Batch, Schedule},
+    signals::{self, RepeatedSignals},
     survey::{News, Survey},
     turn::Turn,
 };
 use crate::{
     pipeline::Pipeline,
-    planning::{ChangedTable, Check, Consumers, Deletes, ReaderListing},
+    planning::{ChangedTable, Check, Consumers, Deletes, ReaderListing, repaired_tables},
 };
 use levada_status::repairs::Ticket;
 use levada_table_sync::{Resumption, TableRecord, change::LogRepair};
@@ -67,7 +67,8 @@ struct SourceState {
     absences: Absences,
     listing: Listing,
     announced: News,
-    doubt_signals: DoubtSignals,
+    doubt_signals: RepeatedSignals,
+    repair_ends: RepeatedSignals,
 }
 
 /// An automatic comparison or repair.
@@ -142,7 +143,7 @@ impl Reconciler {
         let mut survey = Survey::of(&consumers);
         survey.publish(&mut turn, &mut state.announced);
         self.schedule.observe(pipeline.name(), std::mem::take(&mut survey.steps));
-        state.doubt_signals.send(&mut turn, std::mem::take(&mut survey.questions));
+        state.doubt_signals.send(&mut turn, signals::of_doubts(pipeline, std::mem::take(&mut survey.questions)));
 
         let is_requested = state.run.as_ref().is_some_and(|run| !run.report.is_automatic);
         self.follow_check(&mut turn, is_requested, &survey.tables);
@@ -154,7 +155,10 @@ impl Reconciler {
         }
 
         let is_refill_read = state.refilling.follow_read(&mut turn, had_run);
-        state.refilling.follow_writes(&mut turn);
+
+        let repaired = repaired_tables(&consumers);
+        end_markers::follow(&mut turn, &repaired);
+        let may_adopt_gaps = state.refilling.follow_writes(&mut turn);
 
         let is_waiting = survey.waits_for_user() || survey.waits_for_readers;
         if self.is_automatic && is_waiting && state.listing.received_at.is_some_and(|at| now >= at + LISTING_INTERVAL) {
@@ -175,15 +179,21 @@ impl Reconciler {
         }
 
         if self.is_automatic && !had_run && !turn.is_outdated {
-            self.start_next(&mut turn, &mut state, is_refill_read, has_new_listing);
+            self.start_next(&mut turn, &mut state, is_refill_read || may_adopt_gaps, has_new_listing);
         }
 
         if self.is_automatic {
             self.audit(&mut turn, &mut state, has_new_listing);
         }
 
-        let Turn { repairs, mut commands, is_outdated, .. } = turn;
-        commands.extend(consumers.repairs.is_some().then_some(Command::StoreRepairs(repairs)));
+        if consumers.repairs.is_some() {
+            turn.commands.push(Command::StoreRepairs(std::mem::take(&mut turn.repairs)));
+        }
+
+        // The stored refills keep these tables reported once the source has written their markers.
+        state.repair_ends.send(&mut turn, signals::of_repair_ends(&repaired));
+
+        let Turn { mut commands, is_outdated, .. } = turn;
         commands.extend(is_outdated.then_some(Command::StepAgain));
 
         self.tickets = tickets;
@@ -254,13 +264,8 @@ impl Reconciler {
         }
     }
 
-    fn start_next(
-        &mut self,
-        turn: &mut Turn<'_>,
-        state: &mut SourceState,
-        is_refill_read: bool,
-        has_new_listing: bool,
-    ) {
+    /// While it `awaits_refill`, rows that are on their way may cover the causes of the next repair.
+    fn start_next(&mut self, turn: &mut Turn<'_>, state: &mut SourceState, awaits_refill: bool, has_new_listing: bool) {
         let pipeline = turn.pipeline;
         let source = &pipeline.source;
         if !source.connector.is_working || source.is_taking_snapshot || source.gap.is_some() {
@@ -276,7 +281,7 @@ impl Reconciler {
         }
 
         if batch.log_repair().is_some() || batch.repairs_plain_copies() {
-            if is_refill_read || !source.has_current_config {
+            if awaits_refill || !source.has_current_config {
                 return;
             }
 

@@ -7,6 +7,7 @@
 //! 3. `comparison.rs` follows a comparison or a repair by key, and `run.rs` the rows that the source sends again.
 //! 4. `logs` follows those rows until each change log has them.
 //! 5. `audit` compares other tables while nothing else runs.
+//! 6. `signals.rs` tells the source of the repairs that have ended, so that the sinks publish those tables.
 //!
 //! A user's resynchronization enters through `request.rs`, and a dismissal through `closing.rs`.
 
@@ -14,7 +15,6 @@ mod audit;
 mod closing;
 mod command;
 mod comparison;
-mod doubt_signals;
 mod logs;
 mod machine;
 mod rejection;
@@ -22,11 +22,12 @@ mod request;
 mod run;
 mod run_report;
 mod schedule;
+mod signals;
 mod survey;
 mod turn;
 
 pub use closing::Dismissal;
-pub use command::{Command, Publication, ReceiptRead, Response};
+pub use command::{Command, FirstRows, Publication, ReceiptRead, Response};
 pub use comparison::Baseline;
 #[cfg(test)]
 pub(crate) use logs::{new_target::adopt_gaps, refilling};

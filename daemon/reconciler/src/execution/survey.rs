@@ -75,6 +75,7 @@ impl Survey {
         for record in pipeline.current() {
             let concerns_sink = with_gap.contains(&record.topic)
                 || refilled.contains(&record.table)
+                || record.awaits_repair_end
                 || (record.migrated.is_some() && !logs.is_empty());
             if concerns_sink || (record.has_changes() && record.is_open(&pipeline.own_review(record))) {
                 survey.add(consumers, record);

@@ -16,7 +16,7 @@ pub(crate) struct Turn<'a> {
     pub responses: &'a [Response],
     pub now: Duration,
     pub tickets: &'a mut Ticket,
-    /// The state that is stored after all other commands, so that a refill ends only after its gaps and reviews.
+    /// The state that is stored after the other commands, so that a refill ends only after its gaps and reviews.
     pub repairs: LogRepairs,
     pub commands: Vec<Command>,
     /// Set once the commands change facts from which the next run would be chosen.

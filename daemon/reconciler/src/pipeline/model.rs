@@ -162,8 +162,6 @@ pub struct Sink {
     pub unequal_tables: BTreeMap<String, Vec<String>>,
     /// The ids of the reports that users have dismissed. These are not raised again.
     pub dismissals: Vec<String>,
-    /// The topics of the source's empty tables that it has yet to create in its target.
-    pub uncreated_topics: BTreeSet<String>,
     /// `None` until its group has been listed.
     pub positions: Option<Positions>,
 }
@@ -205,6 +203,11 @@ impl Subscription {
     /// `matches` must depend on nothing but the topic's name.
     pub fn new(matches: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(matches)))
+    }
+
+    /// It is not while the sink's configuration cannot be resolved.
+    pub(crate) fn is_known(&self) -> bool {
+        self.0.is_some()
     }
 
     pub(crate) fn contains(&self, topic: &str) -> bool {
@@ -286,6 +289,11 @@ impl Pipeline {
     /// Whether the table's rows may go to other topics than its own.
     pub(crate) fn is_routed(&self, record: &TableRecord) -> bool {
         self.source.has_transforms && !self.source.connector.topics.contains(&record.topic)
+    }
+
+    /// The table's topic, unless its rows may go to others.
+    pub(crate) fn own_topic(&self, record: &TableRecord) -> Option<String> {
+        (!self.is_routed(record)).then(|| record.topic.clone())
     }
 
     /// The topics that may have the table's rows.

@@ -52,6 +52,9 @@ pub struct ChangedTable {
     /// Whether its consumers have rows that a row filter rejects now.
     #[serde(skip)]
     pub has_filtered_rows: bool,
+    /// The sinks whose readers keep the previous table until it is repaired, or its changes are dismissed.
+    #[serde(skip)]
+    pub withholding_sinks: Vec<String>,
     /// The revision of the last cause, unless an earlier release has recorded all of them.
     #[serde(skip)]
     pub causes_revision: Option<Revision>,
@@ -183,13 +186,14 @@ impl ChangedTable {
 /// The copies that the health of each sink names.
 pub fn outdated_copies(tables: &[ChangedTable]) -> BTreeMap<String, Vec<OutdatedCopy>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
-    for ChangedTable { table, outdated_sinks, max_deletes, is_repairable_by_key, .. } in tables {
+    for ChangedTable { table, outdated_sinks, max_deletes, is_repairable_by_key, withholding_sinks, .. } in tables {
         for sink in outdated_sinks {
             let copies = all.entry(sink.clone()).or_default();
             copies.extend((copies.len() < NAMED_TABLES).then(|| OutdatedCopy {
                 table: table.clone(),
                 max_deletes: *max_deletes,
                 is_repairable_by_key: *is_repairable_by_key,
+                is_withheld: withholding_sinks.contains(sink),
             }));
         }
     }
@@ -198,7 +202,9 @@ pub fn outdated_copies(tables: &[ChangedTable]) -> BTreeMap<String, Vec<Outdated
 
 /// What a sink's health says about an outdated copy.
 pub fn outdated_copy_report(copy: &OutdatedCopy, source: &str, sink: &str) -> Diagnostic {
-    let mut report = Diagnostic::degraded(format!("its copy of {} is out of date", copy.table))
+    let effect =
+        if copy.is_withheld { ", and its readers keep the previous table without any later change" } else { "" };
+    let mut report = Diagnostic::degraded(format!("its copy of {} is out of date{effect}", copy.table))
         .with_kind(ChangedTable::TABLE_CHANGED)
         .with_table(&copy.table);
     if copy.is_repairable_by_key {

@@ -133,6 +133,13 @@ impl<'a> Consumers<'a> {
         self.sinks(record).all(|sink| sink.role != Role::Unknown)
     }
 
+    /// Whether a sink of which too little is known may be one of the table's change logs.
+    pub(crate) fn may_have_unknown_log(&self, record: &TableRecord) -> bool {
+        let may_read =
+            |sink: &Sink| matches!(sink.role, Role::ChangeLog | Role::Unknown) && !sink.subscription.is_known();
+        !self.are_known(record) || self.pipeline.sinks.iter().any(may_read)
+    }
+
     /// Whether a sink has stopped a table.
     pub(crate) fn has_stopped(&self, sink: &str, record: &TableRecord) -> bool {
         let consumer = self.all.iter().find(|consumer| consumer.sink.name() == sink);

@@ -316,9 +316,19 @@ impl TableFacts {
         log.has_gap || self.last_missing(log).is_some()
     }
 
+    /// Whether a log's readers keep the previous table until the worker ends its repair (invariant 23).
+    pub(crate) fn is_withheld(&self, log: &CopyFacts) -> bool {
+        self.record.awaits_repair_end && log.keeps_history && log.application.is_none()
+    }
+
+    /// Whether a withheld log lacks nothing but the end marker.
+    pub(crate) fn awaits_marker(&self, log: &CopyFacts) -> bool {
+        self.is_withheld(log) && !self.needs_rows(log)
+    }
+
     /// Whether a log may differ from the table even after it has committed the topic.
     pub(crate) fn is_incomplete(&self, log: &CopyFacts) -> bool {
-        log.is_refilling || self.needs_rows(log)
+        log.is_refilling || self.needs_rows(log) || self.is_withheld(log)
     }
 
     /// What the source's stream has missed up to `revision`, since it last sent all rows. No repair restores that history.

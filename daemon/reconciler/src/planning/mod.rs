@@ -11,6 +11,7 @@
 //! | `method.rs` | What is the mildest repair that corrects them? | The table has a key, so only the differences are sent. |
 //! | `planner.rs` | May the worker do that, and what may it delete? | It may, if every consumer agrees. The change explains any number of deletes. |
 //! | `steps.rs` | What has to run? | One comparison that repairs |
+//! | `repair_end.rs` | When may the log's readers get the new rows? | Once that comparison has found the log equal |
 //! | `wording.rs` | What do users read? | The table "may be out of date until it is compared". |
 //!
 //! `consumers.rs` gathers the facts, including what a table's consumers allow, and `assessment.rs` combines the results.
@@ -57,6 +58,7 @@ mod forecast;
 mod method;
 mod needs_user;
 mod planner;
+mod repair_end;
 mod steps;
 mod wording;
 
@@ -73,5 +75,6 @@ pub(crate) use method::MAX_FAILED_REPAIRS;
 pub use needs_user::{NeedsUser, TruncationReason, repair_with_limit};
 pub use planner::Deletes;
 pub(crate) use planner::{Repair, Trigger, audit_deletes, check_resend, limits_logs, plan, request_deletes_any};
+pub(crate) use repair_end::repaired_tables;
 pub(crate) use steps::Cause;
 pub use steps::{Check, Step};

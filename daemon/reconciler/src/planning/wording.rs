@@ -57,6 +57,7 @@ impl Wording<'_> {
                 .open()
                 .any(|change| matches!(change.subject, ChangeSubject::Skipped | ChangeSubject::Unsendable)),
             has_filtered_rows: facts.open().any(|change| change.exposes_rows),
+            withholding_sinks: self.logs().filter(|log| facts.is_withheld(log)).map(|log| log.name.clone()).collect(),
             ..ChangedTable::default()
         };
 
@@ -69,6 +70,9 @@ impl Wording<'_> {
         }
 
         if !report.causes.is_empty() {
+            for sink in &report.withholding_sinks {
+                report.remarks.push(format!("the readers of sink {sink} keep the previous table"));
+            }
             for copy in facts.keyed().filter(|copy| waiting.contains(&copy.name.as_str())) {
                 report.remarks.push(format!("that waits until sink {} resumes the table", copy.name));
             }
@@ -316,7 +320,7 @@ impl Wording<'_> {
 
         let mut reports = Vec::new();
         for log in self.logs() {
-            if log.is_refilling || (is_automatic && facts.needs_rows(log)) {
+            if log.is_refilling || facts.awaits_marker(log) || (is_automatic && facts.needs_rows(log)) {
                 reports.push((log.name.clone(), self.incomplete_log(log)));
             }
 
@@ -325,7 +329,8 @@ impl Wording<'_> {
                 && self.diagnosis.restore.is_none()
                 && facts.needs_rows(log)
             {
-                let text = format!("table {table} is not resynchronized automatically: {reason}");
+                let effect = if facts.is_withheld(log) { "readers keep the previous table, because " } else { "" };
+                let text = format!("{effect}table {table} is not resynchronized automatically: {reason}");
                 let mut note = Diagnostic::note(text).with_kind(NeedsUser::KIND).with_table(table);
                 note.remedies.extend(reason.remedy(table));
                 reports.push((log.name.clone(), note));
@@ -338,14 +343,18 @@ impl Wording<'_> {
         let record = &self.facts.record;
 
         let is_compared = self.diagnosis.restore.is_some() || matches!(self.decision, Ok(Repair::ByKey(_)));
-        let state = if is_compared && !log.is_refilling {
+        let state = if self.facts.awaits_marker(log) {
+            "waits for the end of its repair"
+        } else if is_compared && !log.is_refilling {
             "may be out of date until it is compared and its differences are written"
         } else {
             "is incomplete until its rows are written again"
         };
 
         let place = log.application.as_ref().map(|name| format!(" in application {name}")).unwrap_or_default();
-        Diagnostic::degraded(format!("table {}{place} {state}, which needs no command", record.table))
+        let effect = if self.facts.is_withheld(log) { "; readers keep the previous table until then" } else { "" };
+
+        Diagnostic::degraded(format!("table {}{place} {state}, which needs no command{effect}", record.table))
             .with_kind(kinds::TABLE_INCOMPLETE)
             .with_topic(&record.topic)
             .with_table(&record.table)

@@ -1,5 +1,5 @@
 //! Runs the reconciler through seeded migrations, gaps, lost slots, users' requests, lost writes, and failovers to workers with other
-//! clocks. [`World`] asserts that no command closes a gap early or truncates a table without need or consent.
+//! clocks. [`World`] asserts that no command closes a gap or ends a repair early, or truncates a table without need or consent.
 
 use super::world::{KEYLESS, Preset, SINKS, SOURCE, TABLES, World};
 use crate::{planning::Consumers, *};
@@ -81,6 +81,9 @@ fn check_reports(world: &mut World) {
                     || report.is_some_and(|report| report.outdated_sinks.iter().any(|name| name == sink))
             };
             assert!(is_known || world.is_right(sink, table), "{}: {table} in {sink} is wrong", world.label);
+
+            let is_withheld = world.preset == Preset::Changes && world.target(sink, table).is_withheld;
+            assert!(is_known || !is_withheld, "{}: {table} in {sink} is withheld without a report", world.label);
         }
     }
 }
@@ -170,6 +173,8 @@ fn check_result(world: &mut World) {
         assert!(SINKS.iter().all(|sink| world.target(sink, table).gap_end_offset.is_none()), "{label}: {table}");
     }
 
+    assert!(world.withheld.is_empty(), "{label}: {:?}", world.withheld);
+
     let of_logs = shown.logs.unwrap_or_default();
     assert!(of_logs.is_empty(), "{label}: {of_logs:?}");
 }
@@ -236,6 +241,41 @@ fn a_log_is_compared_unless_its_files_were_moved() {
             check_result(world);
             assert_eq!(has_requested_rows(world), has_moved_files, "{}", world.label);
         });
+    }
+}
+
+#[test]
+fn a_paused_sink_does_not_withhold_the_table_of_another() {
+    with_crashes(|world| {
+        world.paused = Some("copy");
+        world.unlogged("lake", "a", Unlogged::MovedRows, true);
+        for _ in 0..60 {
+            world.tick(SECOND);
+        }
+
+        assert!(world.is_right("lake", "a"), "{}", world.label);
+        assert!(!world.target("lake", "a").is_withheld, "{}", world.label);
+        assert!(world.worker.shown.logs.as_ref().unwrap().keys().eq(["copy"]), "{}", world.label);
+
+        world.paused = None;
+        settle(world);
+        check_result(world);
+    });
+}
+
+#[test]
+fn the_reports_of_a_table_that_waits_for_a_user_say_what_readers_get() {
+    let mut world = World::new(0, Preset::Changes);
+    world.is_manual = true;
+    world.unlogged("lake", "a", Unlogged::MovedRows, true);
+    settle(&mut world);
+    assert!(world.target("lake", "a").is_withheld);
+
+    let shown = &world.worker.shown;
+    let of_source = ChangedTable::diagnostics(SOURCE, &shown.tables).remove(0);
+    let of_copy = outdated_copy_report(&shown.outdated.as_ref().unwrap()["lake"][0], SOURCE, "lake");
+    for report in [&of_source, &of_copy, &shown.logs.as_ref().unwrap()["lake"][0]] {
+        assert!(report.message.contains("keep the previous table"), "{report}");
     }
 }
 

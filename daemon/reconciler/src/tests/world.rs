@@ -9,8 +9,8 @@ use levada_status::{
     repairs::{CompareRequest, Compared, LogRepairs, PartitionPosition, Positions, Receipt, Ticket},
 };
 use levada_table_sync::{
-    Column, Continuity, Histories, LogRepair, Outcome, RestoreSuspicion, Resumption, Review, Scan, StreamEvent,
-    StreamGap, SuspicionKind, TABLE_KEY, Table, TableRecord, Unlogged, Verdict, target::Confirmation,
+    Column, Continuity, Histories, LogRepair, Outcome, RepairEnd, RestoreSuspicion, Resumption, Review, Scan,
+    StreamEvent, StreamGap, SuspicionKind, TABLE_KEY, Table, TableRecord, Unlogged, Verdict, target::Confirmation,
 };
 use serde_json::{Value, json};
 use std::{
@@ -49,6 +49,7 @@ enum Entry {
     Damage(LogRepair),
     Rows(LogRepair),
     Event,
+    EndMarker,
 }
 
 /// A table in one sink.
@@ -66,6 +67,8 @@ pub(super) struct Target {
     is_refilled: bool,
     /// Whether a user has moved some of its files since the last truncation.
     pub has_moved_files: bool,
+    /// Whether a change log's readers keep the previous table.
+    pub is_withheld: bool,
     /// The entries of its topic.
     end: usize,
 }
@@ -73,12 +76,17 @@ pub(super) struct Target {
 impl Target {
     fn commit(&mut self, entry: Entry) {
         match entry {
-            Entry::Damage(repair) => self.needs = self.needs.max(Some(repair)),
+            Entry::Damage(repair) => {
+                self.needs = self.needs.max(Some(repair));
+                self.is_withheld |= repair != LogRepair::Overwrite;
+            }
             Entry::Rows(repair) => {
                 self.needs.take_if(|needs| *needs <= repair);
                 self.is_refilled |= repair == LogRepair::Resync;
                 self.has_moved_files &= repair != LogRepair::Resync;
+                self.is_withheld &= repair != LogRepair::Resync;
             }
+            Entry::EndMarker => self.is_withheld = false,
             Entry::Event => {}
         }
         self.committed += 1;
@@ -140,6 +148,10 @@ pub(super) struct World {
     /// An application reads the topic of this table.
     pub foreign_reader: Option<&'static str>,
     pub is_reconfiguring: bool,
+    /// This sink is paused.
+    pub paused: Option<&'static str>,
+    /// The tables whose history awaits the end of a repair.
+    pub withheld: BTreeSet<String>,
     /// The gap before which the source waits.
     pub gap: Option<StreamGap>,
     /// The tables whose logs have the only good data, or too many extra rows. Only a user may have them truncated.
@@ -255,6 +267,10 @@ impl World {
         let repair = if self.is_keyless(table) { LogRepair::Resync } else { repair };
         self.target(sink, table).damaged += 1;
         self.append(table, Entry::Damage(repair));
+
+        if self.preset == Preset::Changes && repair != LogRepair::Overwrite {
+            self.withheld.insert(table.to_owned());
+        }
         self.may_truncate.extend((repair == LogRepair::Resync).then(|| table.to_owned()));
     }
 
@@ -368,7 +384,7 @@ impl World {
             name: name.to_owned(),
             is_mirror: self.preset == Preset::Mirror,
             rows,
-            is_working: true,
+            is_working: self.paused != Some(name),
             topics: Arc::new(TABLES.map(str::to_owned).into()),
             reviews: reviews.map(|((_, table), review)| (table.clone(), review.clone())).collect(),
             ..Connector::default()
@@ -410,8 +426,11 @@ impl World {
             ..Source::default()
         };
 
-        let record =
-            |stored: &TableRecord| TableRecord { has_archive: self.archived.contains(&stored.table), ..stored.clone() };
+        let record = |stored: &TableRecord| TableRecord {
+            has_archive: self.archived.contains(&stored.table),
+            awaits_repair_end: self.withheld.contains(&stored.table),
+            ..stored.clone()
+        };
         Pipeline {
             source,
             records: Arc::new(self.records.values().map(record).collect()),
@@ -443,7 +462,7 @@ impl World {
             self.run_source();
         }
         for sink in SINKS {
-            if !self.fails() {
+            if !self.fails() && self.paused != Some(sink) {
                 self.run_sink(sink);
             }
         }
@@ -467,6 +486,7 @@ impl World {
                     self.protected.remove(&table);
                     self.archived.remove(&table);
                     self.diverged.remove(&table);
+                    self.withheld.remove(&table);
                 }
             }
 
@@ -580,7 +600,9 @@ impl World {
         let mut steps_again = false;
         for command in commands {
             let has_effect = match &command {
-                Command::Publish(_) | Command::DemandCommit | Command::StepAgain => false,
+                Command::Publish(_) | Command::DemandCommit | Command::DemandSinkCommit(_) | Command::StepAgain => {
+                    false
+                }
                 Command::StoreRepairs(repairs) => self.repairs.as_ref() != Some(repairs),
                 Command::AddLostHistory { sink, occurrence, .. } => {
                     !self.lost_history.contains(&names(sink, occurrence))
@@ -628,6 +650,9 @@ impl World {
                     self.store_histories();
                 }
             }
+            Command::Signal { id, text } if id == RepairEnd::SIGNAL_TYPE => {
+                self.end_repair(&RepairEnd::of(&serde_json::from_str::<Value>(&text).unwrap()["data"]).unwrap());
+            }
             Command::Signal { id, text } => match Resumption::of(&text) {
                 Some(resumption) => self.permit(resumption),
                 None => self.signal(id, &serde_json::from_str::<Value>(&text).unwrap()["data"]),
@@ -650,7 +675,25 @@ impl World {
                 self.worker.background.push((command, self.targets.clone()));
             }
             Command::AddGap { .. } | Command::FindTopic(_) => panic!("{}: a false alarm: {command:?}", self.label),
-            Command::Announce { .. } | Command::DemandCommit | Command::StepAgain => {}
+            Command::FindFirstRows { .. } => unreachable!("no sink has a new or an accepted target"),
+            Command::Announce { .. } | Command::DemandCommit | Command::DemandSinkCommit(_) | Command::StepAgain => {}
+        }
+    }
+
+    fn end_repair(&mut self, RepairEnd { table, revision }: &RepairEnd) {
+        assert_eq!(*revision, self.records[table].revision, "{}: the source would ignore the end", self.label);
+
+        // A gap is a sink's own damage, and says nothing about the topic.
+        let is_corrected = |sink| {
+            let mut target = self.targets[&names(sink, table)];
+            self.topics[table][target.committed..].iter().for_each(|entry| target.commit(*entry));
+            target.needs.is_none() || target.gap_end_offset.is_some()
+        };
+        assert!(SINKS.into_iter().any(is_corrected), "{}: {table} is published before its repair", self.label);
+
+        let is_read = self.reading.iter().any(|(_, tables, _)| tables.contains(table));
+        if !self.fails() && !is_read && self.withheld.remove(table) {
+            self.append(table, Entry::EndMarker);
         }
     }
 

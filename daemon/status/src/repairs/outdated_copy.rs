@@ -12,4 +12,7 @@ pub struct OutdatedCopy {
     /// Whether a comparison can correct it, without sending all rows again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_repairable_by_key: bool,
+    /// Whether its readers keep the previous table until it is corrected.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_withheld: bool,
 }

@@ -17,7 +17,7 @@ pub struct LogRepairs {
     pub refills: Vec<Refill>,
 }
 
-/// The tables of one resynchronization that one sink has yet to write.
+/// The tables of one resynchronization that one sink has yet to write. After a repair in place, that is only their end markers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refill {
     /// The id of the resynchronization.

@@ -91,6 +91,8 @@ impl Rows {
 
         let mut reasons = BTreeSet::new();
         reasons.extend((log.has_gap || !altering.is_empty()).then_some(Reason::Outdated));
+        // The hold finds the tables that wait for a user by the reason above, which this one would outrank.
+        reasons.extend((facts.is_withheld(log) && reasons.is_empty()).then_some(Reason::Repair));
         reasons.extend(is_reading.then_some(Reason::Snapshot));
 
         // A change log ignores a mere possibility, such as the rewrite of `VACUUM FULL`.
@@ -99,11 +101,15 @@ impl Rows {
         let new_columns: Vec<_> = reported().filter_map(new_column).collect();
 
         let altered = reported().filter(|change| change.unfilled_column().is_none());
+        let last_altered = altered.max_by_key(|change| change.revision);
+
+        // A corrected table waits for its end marker, and that for the other logs, which still lack the same change.
+        let mut awaited = altering.into_iter().chain(last_altered.filter(|_| facts.is_withheld(log)));
         let last_added = new_columns.iter().map(|(revision, _)| *revision).max().unwrap_or(0);
         Self {
             reasons,
-            wait: if altering.iter().any(|change| change.concerns_source()) { Wait::Source } else { Wait::default() },
-            revision: altered.map(|change| change.revision).max().unwrap_or(0),
+            wait: if awaited.any(Change::concerns_source) { Wait::Source } else { Wait::default() },
+            revision: last_altered.map_or(0, |change| change.revision),
             filled: unfilled.iter().map(|change| change.revision - 1).fold(last_added, Revision::min),
             new_columns,
         }
@@ -139,7 +145,7 @@ mod tests {
     use super::*;
     use crate::completeness::moment::Level;
     use levada_table_sync::{
-        TableRecord,
+        Review, TableRecord,
         change::{ChangeSubject, LogRepair},
     };
 
@@ -153,6 +159,18 @@ mod tests {
         let floor = Floor::new(Level { revision: 0, filled: 0, end_offset: 10 });
         assert_eq!(rows.revision > 0, rows.doubt().is_some());
         rows.fit(rows.doubt().map_or(Ok(&floor), Err), Ok(20))
+    }
+
+    #[test]
+    fn a_corrected_table_lags_until_its_end_marker_is_written() {
+        for (subject, wait) in [(ChangeSubject::Converted, Wait::Repair), (ChangeSubject::Gap, Wait::Source)] {
+            let changes = vec![Change { revision: 5, ..Change::new(Certainty::Likely, subject, "") }];
+            let record = TableRecord { changes, awaits_repair_end: true, ..TableRecord::default() };
+            let log = CopyFacts { keeps_history: true, review: Review::settled(5), ..CopyFacts::default() };
+            let rows = Rows::of(&TableFacts { record, ..TableFacts::default() }, &log, false);
+
+            assert_eq!(rows.fit(Err(rows.doubt().unwrap()), Ok(20)), Fit::Lagging(Reason::Repair, wait));
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Finds the tables that reach a change log with no record at all, which no task can notice.
+//! Finds the tables that reach a change log with no row event at all, which no task can notice.
 
-use super::dropped::DroppedTables;
+use super::{dropped::DroppedTables, empty_topics::EmptyTopics};
 use crate::{
     execution::{
         command::{Command, Response},
@@ -22,7 +22,7 @@ const DELETED: &str = "deleted";
 /// A search visits every table for every sink, so this limits its rate. No result depends on it.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Why a sink gets no record of a table that has had some, or whose target may have some.
+/// Why a sink gets no row event of a table that has had some, or whose target may have some.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Absence {
     TopicDeleted,
@@ -39,10 +39,16 @@ pub(crate) struct Absences {
     /// What the last search has found, with the sink's run and the topic, and when it was first found.
     found: BTreeMap<(String, u64, String, Absence), Duration>,
     dropped: DroppedTables,
+    /// By the name of each sink with an accepted target.
+    empty_topics: BTreeMap<String, EmptyTopics>,
 }
 
 impl Absences {
     pub(crate) fn search(&mut self, turn: &mut Turn<'_>) {
+        for topics in self.empty_topics.values_mut() {
+            topics.receive(turn.responses);
+        }
+
         let has_response = turn.responses.iter().any(|response| matches!(response, Response::MissingTopic(_)));
         if turn.now < self.next_search && !has_response {
             return;
@@ -52,6 +58,8 @@ impl Absences {
         self.dropped.end_reports(turn);
 
         let pipeline = turn.pipeline;
+        self.empty_topics.retain(|name, _| pipeline.sink(name).is_some_and(|sink| sink.has_accepted_target));
+
         let before = std::mem::take(&mut self.found);
         for sink in pipeline.sinks.iter().filter(|sink| sink.is_change_log() && sink.connector.is_working) {
             forget_deletions(turn, sink);
@@ -59,7 +67,11 @@ impl Absences {
             // A new sink first looks for the expired records in its target, and commits an offset if it finds them.
             let Some(run) = sink.checked_run else { continue };
 
-            for (record, absence) in absences(turn, sink) {
+            if sink.has_accepted_target {
+                self.empty_topics.entry(sink.name().to_owned()).or_default().search(turn, sink);
+            }
+
+            for (record, absence) in absences(turn, sink, self.empty_topics.get(sink.name())) {
                 let key = (sink.name().to_owned(), run, record.topic.clone(), absence);
                 let since = before.get(&key).copied().unwrap_or(turn.now);
                 self.found.insert(key, since);
@@ -73,8 +85,8 @@ impl Absences {
     }
 }
 
-/// The tables without a gap of which the sink's last positions show no record.
-fn absences<'a>(turn: &Turn<'a>, sink: &Sink) -> Vec<(&'a TableRecord, Absence)> {
+/// The tables without a gap of which the sink's last positions show no row event.
+fn absences<'a>(turn: &Turn<'a>, sink: &Sink, empty_topics: Option<&EmptyTopics>) -> Vec<(&'a TableRecord, Absence)> {
     let Some(positions) = &sink.positions else { return Vec::new() };
     let by_topic: BTreeMap<_, _> = positions.partitions.iter().map(|one| (&*one.partition.topic, one)).collect();
 
@@ -88,6 +100,9 @@ fn absences<'a>(turn: &Turn<'a>, sink: &Sink) -> Vec<(&'a TableRecord, Absence)>
         }
         None if sink.subscription.contains(&record.topic) => Some(Absence::TopicDeleted),
         Some(position) if has_expired_unread(position) => Some(Absence::Expired(position.start_offset)),
+        Some(position) if may_have_earlier_rows && empty_topics.is_some_and(|topics| topics.contain(position)) => {
+            Some(Absence::NeverWritten)
+        }
         _ => None,
     };
 
@@ -118,7 +133,7 @@ fn report(turn: &mut Turn<'_>, sink: &Sink, record: &TableRecord, absence: Absen
         .with_topic(topic)
         .observed(occurrence);
 
-    // If the target has earlier rows after all, the task reports a gap of its own with the first record.
+    // If the target has earlier rows after all, the task reports a gap of its own with the first row.
     let unmarked_id = gap.id();
     let gap = match absence {
         Absence::Expired(offset) if !sink.has_accepted_target => with_empty_start(gap, offset),

@@ -2,6 +2,9 @@
 
 pub(crate) mod absence;
 pub(crate) mod dropped;
+mod empty_topics;
+pub(crate) mod end_markers;
 pub(crate) mod new_target;
 pub(crate) mod refilling;
 pub(crate) mod resumption;
+mod row_search;

@@ -1,10 +1,10 @@
 //! Begins and follows the [`Refill`]s of a source, so that a change log's report ends only when the repair is in its
 //! target (invariant 17).
 
-use super::new_target;
+use super::{end_markers, new_target, row_search::RowSearch};
 use crate::{
     execution::{
-        command::ReceiptRead,
+        command::{Command, ReceiptRead},
         turn::{ReceiptPoll, Turn},
     },
     planning::{Consumers, application},
@@ -30,7 +30,7 @@ pub(crate) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], tru
 
     let mut by_sink = BTreeMap::<&str, BTreeMap<_, _>>::new();
     for record in records.iter().filter(|record| consumers.why_ineffective(record).is_none()) {
-        let topic = (!pipeline.is_routed(record)).then(|| record.topic.clone());
+        let topic = pipeline.own_topic(record);
         for sink in consumers.logs(record) {
             let table = RefilledTable { topic: topic.clone(), revision: record.revision };
             by_sink.entry(sink.name()).or_default().insert(record.table.clone(), table);
@@ -109,6 +109,8 @@ pub(crate) struct Refilling {
     /// When each run's rows were first known to be in the topics.
     sent_at: BTreeMap<String, Duration>,
     receipt: ReceiptPoll,
+    /// Where the rows of each refill begin in the topics of an empty target, by run and sink.
+    first_rows: BTreeMap<(String, String), RowSearch>,
 }
 
 impl Refilling {
@@ -141,30 +143,49 @@ impl Refilling {
         true
     }
 
-    /// Compares the refills with the sinks' positions, and closes the gaps whose rows are written.
-    pub(crate) fn follow_writes(&mut self, turn: &mut Turn<'_>) {
+    /// Compares the refills with the sinks' positions, and closes the gaps whose rows are written. Returns whether a refill
+    /// may still adopt a gap.
+    pub(crate) fn follow_writes(&mut self, turn: &mut Turn<'_>) -> bool {
         let mut refills = std::mem::take(&mut turn.repairs.refills);
         self.sent_at.retain(|run, _| refills.iter().any(|refill| refill.run == *run));
 
-        for refill in refills.iter_mut().filter(|refill| !refill.is_reading()) {
+        let mut searches = std::mem::take(&mut self.first_rows);
+        let is_in_topics = |refill: &Refill| !refill.is_reading() && !end_markers::is_unwritten(refill);
+
+        for refill in refills.iter_mut().filter(|refill| is_in_topics(refill)) {
             let sent_at = *self.sent_at.entry(refill.run.clone()).or_insert(turn.now);
             let Some(sink) = turn.pipeline.sink(&refill.sink) else { continue };
 
+            let key = (refill.run.clone(), refill.sink.clone());
+            let start = || RowSearch::start(turn, &refill.sink, new_target::starts(refill, sink));
+            let search = searches.remove(&key).unwrap_or_else(start);
+
+            let search = self.first_rows.entry(key).or_insert(search);
+            search.receive(turn.responses);
+            let Some(first_rows) = search.result() else { continue };
+
             // This step has already planned another read for the adopted gaps.
             let known = refill.gaps.len();
-            new_target::adopt_gaps(refill, sink);
+            new_target::adopt_gaps(refill, sink, first_rows);
             turn.is_outdated |= refill.gaps.len() > known;
 
             let Some(positions) = sink.positions_after(sent_at) else { continue };
-            if refill.stage == RefillStage::Sent {
-                turn.commands.extend(new_target::truncate_empty_tables(refill, sink, positions));
+            let is_first_listing = refill.stage == RefillStage::Sent;
+            if is_first_listing {
+                turn.commands.extend(new_target::truncate_empty_tables(refill, sink, positions, first_rows));
             }
 
             let closed = refill.advance(&positions.committed());
             turn.close_gaps(&refill.sink, closed);
+
+            // The repair is complete, so the table's readers should not wait for the sink's next regular commit.
+            if is_first_listing && end_markers::is_of_markers(refill) && !refill.tables.is_empty() {
+                turn.commands.push(Command::DemandSinkCommit(refill.sink.clone()));
+            }
         }
 
         refills.retain(|refill| !refill.tables.is_empty());
         turn.repairs.refills = refills;
+        self.first_rows.values().any(|search| search.result().is_none())
     }
 }
