@@ -8,6 +8,7 @@ pub mod applications;
 pub mod catalog;
 pub mod control;
 pub mod facts;
+mod first_rows;
 pub mod health;
 pub mod history;
 pub mod metrics;

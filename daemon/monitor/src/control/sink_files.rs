@@ -2,11 +2,12 @@
 
 use super::sink_views::SinkViews;
 use crate::{
+    first_rows,
     monitor::{Monitor, downstream_of},
     pipeline::{Chain, Profile},
     views::{Contents, TopicFolder},
 };
-use levada_bus::BoxFuture;
+use levada_bus::{BoxFuture, GroupPosition};
 use levada_connect::{
     config_provider::Resolved, guesses::NAMING_KEYS, herder::HerderError, plugin::Factory, preset::PresetKind,
     sink_task::SinkTaskOptions,
@@ -15,6 +16,7 @@ use levada_connector_api::{
     Config, ConnectorKind,
     inventory::{CompletedFile, Inventory, RecordOrigin, StoredTopic},
 };
+use levada_reconciler::FirstRows;
 use levada_table_sync::TableRecord;
 use levada_views::{Extent, FolderFormat, LogQuery};
 use serde::Serialize;
@@ -122,7 +124,7 @@ impl Target {
         topics.extend(monitor.positions(name).map(|known| known.existing_topics(&[])).unwrap_or_default());
 
         let consumed = committed.iter().filter(|one| one.offset > Some(0));
-        let consumed: BTreeSet<_> = consumed.map(|one| one.partition.topic.to_string()).collect();
+        let consumed: BTreeMap<_, _> = consumed.map(|one| (one.partition.topic.to_string(), one.offset)).collect();
         let filled = topics_with_records(monitor, name);
 
         let wanted = source.map(|source| {
@@ -152,6 +154,9 @@ impl Target {
         let Some((inventory, paths)) = monitor.herder.call_connector(name, read).await? else { return Ok(None) };
 
         let mut stored: BTreeMap<_, _> = inventory.topics.into_iter().map(|one| (one.topic.clone(), one)).collect();
+        let without_data = tables.keys().filter(|topic| !stored.contains_key(*topic)).cloned().collect();
+        let first_rows = find_first_rows(monitor, name, without_data).await;
+
         let mut paths = paths.into_iter();
         let mut folders = Vec::new();
         for (topic, routed) in topics.into_iter().zip(routed) {
@@ -167,10 +172,14 @@ impl Target {
             let last_file = stored.last_file.as_ref().filter(|_| has_data).map(|file| file.name.clone());
 
             // A transform may have dropped all records that the sink has consumed without writing a file.
-            let table = tables.get(&topic);
-            let has_rows = filled.contains(&topic) || table.is_some_and(|table| table.has_had_rows);
-            let is_unwritten = has_rows && !has_data && (has_moved || !consumed.contains(&topic));
+            let committed_offset = consumed.get(&topic).copied().flatten();
+            let has_unconsumed_rows = match first_rows.get(&topic) {
+                Some(first_row) => first_row.is_some() && committed_offset <= *first_row,
+                None => filled.contains(&topic) && committed_offset.is_none(),
+            };
+            let is_unwritten = has_moved || (has_unconsumed_rows && !has_data);
 
+            let table = tables.get(&topic);
             let other = if chain.adds_row_keys {
                 Contents::KeyedRows { has_whole_topic: routed.is_some() }
             } else {
@@ -201,6 +210,19 @@ impl Target {
             if inventory.is_iceberg { Some(FolderFormat::Iceberg) } else { sink.file_format.map(FolderFormat::Files) };
         Ok(Some(Self { location: inventory.location, format, folders }))
     }
+}
+
+/// The first rows in those of the `topics` that a sink has not committed to their end.
+async fn find_first_rows(monitor: &Monitor, sink: &str, topics: BTreeSet<String>) -> FirstRows {
+    if topics.is_empty() {
+        return FirstRows::new();
+    }
+
+    let start_of = |position: &GroupPosition| {
+        let is_behind = position.committed.unwrap_or(position.first) < position.end;
+        (is_behind && topics.contains(&*position.partition.topic)).then_some(position.first)
+    };
+    first_rows::find(monitor, sink, start_of).await
 }
 
 /// The topics of a sink that had had a record at its last poll.
@@ -253,8 +275,6 @@ struct SourceTable {
     /// Its qualified name.
     name: String,
     contents: Contents,
-    /// Whether its source has found a row, which may not have reached the topic yet.
-    has_had_rows: bool,
 }
 
 /// The captured tables of a sink's CDC sources, by topic.
@@ -286,8 +306,7 @@ async fn source_tables(monitor: &Monitor, sink: &Profile) -> Result<BTreeMap<Str
             }
 
             let contents = contents(&source, sink, definition);
-            let has_had_rows = LogQuery::has_had_rows(&offset);
-            tables.insert(topic, SourceTable { source: name.clone(), name: record.table, contents, has_had_rows });
+            tables.insert(topic, SourceTable { source: name.clone(), name: record.table, contents });
         }
     }
 
@@ -317,7 +336,7 @@ fn result_tables(monitor: &Monitor, sink: &Profile) -> Vec<(String, SourceTable)
             };
 
             let name = format!("{}.{}", application.name.replace('.', "_"), topic.rsplit('.').next().unwrap_or(topic));
-            tables.push((topic.clone(), SourceTable { source: String::new(), name, contents, has_had_rows: false }));
+            tables.push((topic.clone(), SourceTable { source: String::new(), name, contents }));
         }
     }
     tables

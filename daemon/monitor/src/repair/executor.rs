@@ -1,7 +1,10 @@
 //! Executes the reconciler's commands, and collects the responses of those that run in the background.
 
-use super::{audit, comparison, delegation, first_rows, host::RepairHost, model::Resync};
-use crate::monitor::{Runs, demand_commit};
+use super::{audit, comparison, delegation, host::RepairHost, model::Resync};
+use crate::{
+    first_rows,
+    monitor::{Runs, demand_commit},
+};
 use levada_bus::BoxFuture;
 use levada_connect::{herder::HerderError, store::TaskRequest};
 use levada_connector_api::SourcePartition;
@@ -244,7 +247,9 @@ impl Executor {
         let host = self.host.clone();
 
         self.in_background(source, async move {
-            Some(Response::FirstRows(ticket, first_rows::find(&host, &sink, &starts).await))
+            let found =
+                first_rows::find(&host.monitor, &sink, |position| starts.get(&*position.partition.topic).copied());
+            Some(Response::FirstRows(ticket, found.await))
         });
     }
 

@@ -14,7 +14,6 @@ mod driver;
 mod error;
 mod executor;
 mod facts;
-mod first_rows;
 mod forecast;
 mod freshness;
 mod host;

@@ -1,7 +1,7 @@
-//! Reads a sink's topics up to their first row events, for the reconciler.
+//! Reads a sink's topics up to their first row events. The offsets alone do not show whether a topic has one, because
+//! an empty table's topic has announcements.
 
-use super::host::RepairHost;
-use crate::monitor::sink_consumer;
+use crate::monitor::{Monitor, sink_consumer};
 use levada_bus::{Bus, BusError, ConsumerOptions, GroupPosition};
 use levada_env::time::{self, Duration};
 use levada_reconciler::FirstRows;
@@ -13,12 +13,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before the next fetch, while an open transaction holds the read back.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// `starts` has the offset at which the read of each topic begins.
-pub(super) async fn find(host: &RepairHost, sink: &str, starts: &BTreeMap<String, i64>) -> FirstRows {
+/// `start_of` returns the offset at which the read of a topic begins, if it has to be read.
+pub(crate) async fn find(monitor: &Monitor, sink: &str, start_of: impl Fn(&GroupPosition) -> Option<i64>) -> FirstRows {
     let mut found = FirstRows::new();
 
-    let Some((consumer, own_bus)) = sink_consumer(&host.monitor, sink).await else { return found };
-    let bus = own_bus.as_deref().unwrap_or(&*host.monitor.herder.bus);
+    let Some((consumer, own_bus)) = sink_consumer(monitor, sink).await else { return found };
+    let bus = own_bus.as_deref().unwrap_or(&*monitor.herder.bus);
     let Ok(Ok(positions)) = time::timeout(TIMEOUT, bus.group_positions(&consumer)).await else { return found };
 
     // The offsets of several partitions have no order.
@@ -27,18 +27,19 @@ pub(super) async fn find(host: &RepairHost, sink: &str, starts: &BTreeMap<String
         by_topic.entry(&*position.partition.topic).or_default().push(position);
     }
 
-    for (topic, start) in starts {
-        let Some([position]) = by_topic.get(topic.as_str()).map(Vec::as_slice) else { continue };
+    for (topic, partitions) in by_topic {
+        let [position] = partitions[..] else { continue };
+        let Some(start) = start_of(position) else { continue };
 
         // Retention may have deleted the first row.
-        if *start < position.start {
+        if start < position.start {
             continue;
         }
 
-        // The other topics would probably time out too, and all repairs of the source wait for the result.
-        let Ok(read) = time::timeout(TIMEOUT, first_row(bus, &consumer, position, *start)).await else { break };
+        // The other topics would probably time out too, while the caller waits.
+        let Ok(read) = time::timeout(TIMEOUT, first_row(bus, &consumer, position, start)).await else { break };
         if let Ok(first_row) = read {
-            found.insert(topic.clone(), first_row);
+            found.insert(topic.to_owned(), first_row);
         }
     }
     found
