@@ -559,6 +559,11 @@ impl Reads {
             return Ok(Some(Command::DeliverAhead(Box::new(rows))));
         }
 
+        // An offset and its boundary list all waiting tables, so one after each empty table would have quadratic cost.
+        if !needs_offset && !self.loads.stores_each_part() {
+            return Ok(Some(Command::Yield));
+        }
+
         self.due.offset = (!is_between).then_some(now.elapsed);
         Ok(Some(if is_between { Command::Checkpoint } else { Command::Deliver }))
     }
