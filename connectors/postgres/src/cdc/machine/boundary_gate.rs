@@ -38,6 +38,8 @@ pub(crate) struct BoundaryGate {
     pacer: ScanPacer,
     min_pause: Duration,
     paused_until: Duration,
+    /// Whether a boundary was deferred since the last one was delivered.
+    has_deferred: bool,
     /// The tables of the last scan, and those of them that the ledger has lacked since.
     scanned: Arc<[Member]>,
     unread: Vec<Member>,
@@ -50,6 +52,11 @@ pub(crate) struct BoundaryGate {
 impl BoundaryGate {
     pub(crate) fn new(commit_interval: Option<Duration>) -> Self {
         Self { min_pause: commit_interval.unwrap_or_default().min(MIN_PAUSE), ..Self::default() }
+    }
+
+    /// Whether the stream's next boundary may be one that it has marked before.
+    pub(crate) fn has_deferred(&self) -> bool {
+        self.has_deferred
     }
 
     /// Notes that records follow the last delivered boundary.
@@ -68,6 +75,7 @@ impl BoundaryGate {
         } else if self.unread.is_empty() && self.last.as_ref().is_some_and(says_same) {
             Admission::Redundant
         } else if now < self.paused_until {
+            self.has_deferred = true;
             Admission::Deferred(self.paused_until)
         } else {
             Admission::Check
@@ -87,6 +95,7 @@ impl BoundaryGate {
             }
             Err(wait) => {
                 self.paused_until = now + pause.max(wait).max(MIN_PAUSE);
+                self.has_deferred = true;
                 Admission::Deferred(self.paused_until)
             }
         }
@@ -103,6 +112,7 @@ impl BoundaryGate {
             self.unread = scanned.iter().filter(|member| is_unread(member)).cloned().collect();
         }
 
+        self.has_deferred = false;
         self.last = Some(boundary.clone());
         boundary.reselected = std::mem::take(&mut self.reselected);
         for member in &self.unread {

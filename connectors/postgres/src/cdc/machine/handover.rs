@@ -99,7 +99,12 @@ impl Handover {
             self.restart.copies.insert(table.clone(), offset.clone());
             checkpoints.push(Checkpoint::new(after, Arc::new(offset::history_partition(&self.prefix, table)), offset));
         }
-        if let Some((offset, position)) = delivery.offset {
+
+        // The same offset again would cost a transaction of its own.
+        let may_repeat = delivery.repeats_boundary && self.is_covered && self.table_schemas.is_empty();
+        if let Some((offset, position)) = delivery.offset
+            && !(may_repeat && self.restart.position.as_ref() == Some(&*position))
+        {
             // A snapshot stores its first offset before it reads any row, so snapshot offsets do not reset the failure
             // count.
             if !position.in_snapshot() {

@@ -176,7 +176,12 @@ impl Driver<'_> {
         let (Settings { context, inbox, .. }, shared) = (self.around.settings, self.around.shared);
         match command {
             Command::Deliver | Command::Checkpoint => {
+                let needs_offset = matches!(command, Command::Checkpoint) || self.machine.capture.ledger.owes_offset;
                 let mut delivery = self.machine.take_delivery(&command, shared.published_numbers(), self.around.now());
+                if let Some((delivery, gate)) = delivery.as_mut().zip(self.gate.as_ref()) {
+                    delivery.repeats_boundary = gate.has_deferred() && delivery.records.is_empty() && !needs_offset;
+                }
+
                 shared.progress.set_lag(self.machine.lag());
                 shared.progress.add_changes(self.machine.take_change_count());
 

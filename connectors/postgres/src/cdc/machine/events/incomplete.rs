@@ -602,6 +602,7 @@ impl IncompleteRows {
             announced: Vec::new(),
             offset: None,
             boundary: None,
+            repeats_boundary: false,
             has_uncovered_changes: true,
             bytes,
         })

@@ -33,6 +33,8 @@ pub(crate) struct Delivery {
     pub offset: Option<(SourceOffset, Box<Position>)>,
     /// Set if that offset lies between two transactions, with `consistency=transaction`.
     pub boundary: Option<Box<Boundary>>,
+    /// Whether it only repeats a boundary that the shell has dropped, so that nothing waits for a commit of its offset.
+    pub repeats_boundary: bool,
     /// Whether it has streamed changes, but no offset.
     pub has_uncovered_changes: bool,
     /// The approximate memory in bytes.

@@ -305,6 +305,7 @@ impl Capture {
             announced,
             offset,
             boundary: None,
+            repeats_boundary: false,
             has_uncovered_changes: false,
             bytes: batch.bytes,
         })

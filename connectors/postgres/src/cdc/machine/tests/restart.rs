@@ -8,6 +8,7 @@ use crate::{
     cdc::machine::{Delivery, Feedback, Handover},
     config::SourceConfig,
     error::Error,
+    offset::Position,
 };
 use levada_connector_api::{Config, ConnectorConfig, ErrorKind};
 use std::time::Duration;
@@ -148,6 +149,23 @@ fn failures_consume_retries_but_a_pause_does_not() {
     assert_eq!(handover.failed(broken()).kind, ErrorKind::Retriable);
     let last = handover.failed(broken());
     assert!(last.kind == ErrorKind::Fatal && last.message.contains("errors.max.retries=1"), "{last}");
+}
+
+#[test]
+fn a_repeated_boundary_stores_only_a_new_position() {
+    let mut handover = Handover::new(&config(&[("preset", "changes")]), None);
+    let mut checkpoints = |lsn, repeats_boundary| {
+        let mut position = Position::default();
+        position.log.lsn = lsn;
+
+        let offset = Some((position.to_offset(), Box::new(position)));
+        handover.accept(Delivery { offset, repeats_boundary, ..Delivery::default() }).checkpoints.len()
+    };
+
+    assert_eq!(checkpoints(5, false), 1);
+    assert_eq!(checkpoints(5, true), 0);
+    assert_eq!(checkpoints(5, false), 1);
+    assert_eq!(checkpoints(6, true), 1);
 }
 
 #[test]
