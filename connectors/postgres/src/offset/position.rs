@@ -226,6 +226,13 @@ impl Position {
             let signals: Vec<_> = self.signals.iter().collect();
             set("levada_signals", json!(signals));
         }
+
+        // A delta spells out the names that its base lacks, and a base may precede the first change (ADR 29).
+        if self.loaded.is_some() {
+            for key in ["txId", "levada_last_change", "levada_commit_us"] {
+                map.entry(key).or_insert(Value::Null);
+            }
+        }
         map
     }
 

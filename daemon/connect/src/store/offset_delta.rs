@@ -8,6 +8,7 @@
 //! latest offset refers to it. A delta lacks the members that a connector requires, so Kafka Connect cannot
 //! take one for a position. A task that stops stores its last offset whole, so that Kafka Connect can take over.
 
+use super::offset_numbers::{pack, unpack};
 use crate::submitted_records::Committable;
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
 use levada_table_sync::TABLE_KEY;
@@ -22,6 +23,9 @@ use std::{
 const BASE: &str = "levada_base";
 const OWNER_SUFFIX: &str = "\0base";
 const CHANGED: &str = "changed";
+/// The members of [`DeltaForm::Packed`]. It has no [`CHANGED`], so that an earlier release resolves no part of it.
+const NUMBERS: &str = "add";
+const OTHERS: &str = "set";
 const REMOVED: &str = "removed";
 /// An offset with shorter lists stays in Kafka Connect's format.
 const MIN_LIST_BYTES: usize = 256;
@@ -50,8 +54,23 @@ pub(super) fn resolve(delta: &SourceOffset, base: &SourceOffset) -> Option<Sourc
     let removed = delta.get(REMOVED).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let mut offset = base.clone();
     offset.retain(|name, _| name != BASE && !removed.iter().any(|gone| gone == name.as_str()));
-    offset.extend(delta.get(CHANGED)?.as_object()?.clone());
+
+    if let Some(changed) = delta.get(CHANGED) {
+        offset.extend(changed.as_object()?.clone());
+    } else {
+        offset.extend(unpack(delta.get(NUMBERS)?, base)?);
+        offset.extend(delta.get(OTHERS).and_then(Value::as_object).cloned().unwrap_or_default());
+    }
     Some(offset)
+}
+
+/// How a delta stores the members that differ from its base.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DeltaForm {
+    /// By their names. Workers of 0.6.0 read only this.
+    Named,
+    /// The integers without their names.
+    Packed,
 }
 
 /// What one commit stores.
@@ -77,7 +96,7 @@ struct Committed {
 
 impl DeltaEncoder {
     /// The stored form of the offsets of the next commit.
-    pub(crate) fn encode(&mut self, offsets: &[Committable]) -> EncodedOffsets {
+    pub(crate) fn encode(&mut self, offsets: &[Committable], form: DeltaForm) -> EncodedOffsets {
         let mut encoded = EncodedOffsets::default();
 
         for (partition, offset) in offsets {
@@ -94,7 +113,7 @@ impl DeltaEncoder {
                     encoded.bases.push((Arc::clone(partition), base.clone()));
                     (offset.clone(), Some(base))
                 }
-                Some(Some(base)) => (delta(offset, &base), Some(base)),
+                Some(Some(base)) => (delta(offset, &base, form), Some(base)),
             };
 
             let committed = Committed { offset: offset.clone(), base, is_delta: is_delta(&stored) };
@@ -135,13 +154,21 @@ fn base_of(offset: &SourceOffset) -> SourceOffset {
     base
 }
 
-fn delta(offset: &SourceOffset, base: &SourceOffset) -> SourceOffset {
+fn delta(offset: &SourceOffset, base: &SourceOffset, form: DeltaForm) -> SourceOffset {
     let changed = offset.iter().filter(|(name, value)| base.get(*name) != Some(value));
-    let changed: OffsetMap = changed.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let mut changed: OffsetMap = changed.map(|(name, value)| (name.clone(), value.clone())).collect();
     let removed: Vec<_> = base.keys().filter(|name| *name != BASE && !offset.contains_key(*name)).collect();
 
     let mut delta = OffsetMap::from_iter([(BASE.to_owned(), json!(base.get(BASE)))]);
-    delta.insert(CHANGED.to_owned(), changed.into());
+    if form == DeltaForm::Named {
+        delta.insert(CHANGED.to_owned(), changed.into());
+    } else {
+        delta.insert(NUMBERS.to_owned(), pack(&mut changed, base));
+        if !changed.is_empty() {
+            delta.insert(OTHERS.to_owned(), changed.into());
+        }
+    }
+
     if !removed.is_empty() {
         delta.insert(REMOVED.to_owned(), json!(removed));
     }
@@ -164,14 +191,16 @@ mod tests {
         let mut base = SourceOffset::new();
         let mut long_commits = Vec::new();
 
-        for lsn in 0..100 {
+        for lsn in 0..100_u64 {
             let whole = position(lsn, if lsn < 50 { 300 } else { 301 });
-            let encoded = encoder.encode(std::slice::from_ref(&whole));
+            let form = if lsn.is_multiple_of(3) { DeltaForm::Named } else { DeltaForm::Packed };
+            let encoded = encoder.encode(std::slice::from_ref(&whole), form);
             let stored = &encoded.offsets[0].1;
 
             if is_delta(stored) {
                 assert!(encoded.bases.is_empty());
                 assert!(!stored.contains_key("lsn"), "Kafka Connect must not take it for a position");
+                assert_eq!(stored.contains_key(CHANGED), form == DeltaForm::Named);
                 assert_eq!(resolve(stored, &base), Some(whole.1));
             } else {
                 assert_eq!(*stored, whole.1);
@@ -188,7 +217,7 @@ mod tests {
 
         assert_eq!(long_commits, [0, 1, 50, 51]);
         assert_eq!(encoder.take_whole(), [position(99, 301)]);
-        assert_eq!(encoder.encode(&[position(100, 301)]).offsets, [position(100, 301)]);
+        assert_eq!(encoder.encode(&[position(100, 301)], DeltaForm::Packed).offsets, [position(100, 301)]);
         assert!(encoder.take_whole().is_empty());
     }
 
@@ -197,7 +226,7 @@ mod tests {
         let mut encoder = DeltaEncoder::default();
 
         for lsn in 0..5 {
-            assert_eq!(encoder.encode(&[position(lsn, 10)]).offsets, [position(lsn, 10)]);
+            assert_eq!(encoder.encode(&[position(lsn, 10)], DeltaForm::Packed).offsets, [position(lsn, 10)]);
         }
     }
 
@@ -206,6 +235,6 @@ mod tests {
         let own = base_of(&position(0, 300).1);
         let other = base_of(&position(0, 301).1);
 
-        assert_eq!(resolve(&delta(&position(1, 300).1, &own), &other), None);
+        assert_eq!(resolve(&delta(&position(1, 300).1, &own, DeltaForm::Packed), &other), None);
     }
 }

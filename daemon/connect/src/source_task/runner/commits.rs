@@ -12,7 +12,7 @@ use crate::{
         cuts::{Cuts, PendingCut},
         producer,
     },
-    store::{DeltaEncoder, EncodedOffsets, base_owner},
+    store::{DeltaEncoder, DeltaForm, EncodedOffsets, base_owner},
     submitted_records::{Committable, SubmittedRecords},
     task::{BUS_RETRY, FailedRecord, Guarantee, Stage, TargetState, TaskFailure, TaskMetrics, Tolerance},
 };
@@ -388,7 +388,8 @@ impl Runner {
     /// The stored form of a commit's offsets. Only a preset uses deltas, because Kafka Connect may take over any other source.
     fn encode(&mut self, offsets: &[Committable]) -> EncodedOffsets {
         if self.spec.options.preset.is_some() {
-            return self.deltas.encode(offsets);
+            let has_older_workers = self.shared.runtime.knowledge.has_older_workers();
+            return self.deltas.encode(offsets, if has_older_workers { DeltaForm::Named } else { DeltaForm::Packed });
         }
 
         let mut whole = self.deltas.take_whole();
