@@ -107,6 +107,25 @@ impl PagedRead<'_> {
     }
 }
 
+/// The condition for a range of a column whose base type has this name, if that is a date or a timestamp. The bounds are
+/// constants of that type, so that the server skips the other partitions.
+pub(crate) fn time_condition(range: &KeyRange, type_name: &str) -> Option<String> {
+    let conversion = match type_name {
+        "date" => "::date",
+        "timestamp" => "",
+        "timestamptz" => " AT TIME ZONE 'UTC'",
+        _ => return None,
+    };
+
+    let column = identifier(&range.column);
+    let term = |operator: &str, micros: i64| {
+        format!("{column} {operator} ((timestamp 'epoch' + {micros} * interval '1 microsecond'){conversion})")
+    };
+    let start = range.start.map(|micros| term(">=", micros));
+    let end = range.end.map(|micros| term("<", micros));
+    start.into_iter().chain(end).reduce(|start, end| format!("{start} AND {end}"))
+}
+
 /// Appends the fields of a line of COPY's text format.
 pub(crate) fn split_line(line: &[u8], row: &mut Row) {
     let (mut start, has_escapes) = (0, memchr::memchr(b'\\', line).is_some());

@@ -35,6 +35,7 @@ mod round;
 mod run;
 mod spill;
 mod tables;
+mod unaffected;
 mod verbatim;
 mod written;
 

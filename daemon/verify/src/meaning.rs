@@ -35,7 +35,7 @@ fn parse(kind: &Kind, bytes: &[u8], out: &mut Vec<u8>) -> Option<()> {
             _ => return None,
         }),
         Kind::Timestamp | Kind::LocalTimestamp => {
-            out.extend_from_slice(&usual_timestamp(bytes).or_else(|| timestamp(text()?))?.to_le_bytes());
+            out.extend_from_slice(&epoch_nanos(bytes)?.to_le_bytes());
         }
         Kind::Time => out.extend(clock(text()?)?.to_le_bytes()),
         Kind::Interval => interval(text()?, out)?,
@@ -50,6 +50,12 @@ fn parse(kind: &Kind, bytes: &[u8], out: &mut Vec<u8>) -> Option<()> {
         _ => return None,
     }
     Some(())
+}
+
+/// The nanoseconds since 1970 of a date or a timestamp.
+#[inline]
+pub(crate) fn epoch_nanos(text: &[u8]) -> Option<i128> {
+    usual_timestamp(text).or_else(|| timestamp(std::str::from_utf8(text).ok()?))
 }
 
 /// The nanoseconds of `[-]H[:MM[:SS[.F]]]`.

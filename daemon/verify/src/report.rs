@@ -1,6 +1,7 @@
 //! What a verification is asked to do, and what it has found. These types are the bodies of the REST API.
 
 use crate::audit::Audit;
+use levada_connector_api::verify::KeyRange;
 use levada_table_format::records::{DeleteLimit, TooManyDeletes};
 pub use levada_table_sync::Verdict;
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,9 @@ pub struct Request {
     pub source_rows_per_second: Option<u64>,
     /// The time limit of the run.
     pub timeout_ms: Option<u64>,
+    /// By the name of a source table, a range of its rows that the run may leave out.
+    #[serde(skip)]
+    pub unaffected: BTreeMap<String, KeyRange>,
     /// Set if the run is part of an audit.
     #[serde(skip)]
     pub audit: Option<Audit>,
@@ -124,6 +128,9 @@ pub struct TableReport {
     /// Whether only the number of its rows could be compared, because it has no key and has changed meanwhile.
     #[serde(skip)]
     pub is_only_counted: bool,
+    /// Whether the run has left out a range of [`Request::unaffected`].
+    #[serde(skip)]
+    pub is_partial: bool,
 }
 
 /// Whether a table's target still has everything that its sink has written since the last truncation.

@@ -29,6 +29,7 @@ use crate::{
     report::{Completeness, Difference, RowReport, Values, Verdict},
     spill::Spill,
     tables::{Binding, Table, Tables, names_of, shown},
+    unaffected::Unaffected,
     verbatim::Verbatim,
 };
 use levada_connector_api::{
@@ -84,6 +85,8 @@ pub(crate) struct Comparison<'a> {
     pub repairs: Spill,
     /// Set if an audit compares a range of its table.
     pub slice: Option<Slice>,
+    /// The ranges that a repair leaves out.
+    pub unaffected: Unaffected,
 }
 
 impl Comparison<'_> {
@@ -253,7 +256,9 @@ impl Round {
                 let rows = run.feeds[feed].table.estimated_rows;
                 control.update(|report| report.rows_total += if self.filter.is_some() { 2 * rows } else { 0 });
                 control.set_phase(format!("reading source table {}", run.feeds[feed].table.name));
-                if let Err(error) = self.scan_source(run, feed) {
+                let source = Arc::clone(&run.feeds[feed].source);
+                let scans = run.unaffected.source_scans(feed, source_options(host, control, None));
+                if let Err(error) = scans.run(&source, || self.scan_source(run, feed)) {
                     control.check()?;
                     let reason = format!("source table {}: {error}", run.feeds[feed].table.name);
                     let fed = run.tables.all.iter_mut().filter(|table| scans_all || table.feeds.contains(&feed));
@@ -548,7 +553,7 @@ impl Round {
 
     /// Adds the rows that a table's logged changes amount to, and returns their number.
     fn scan_change_log(&mut self, run: &mut Comparison<'_>, index: usize, layout: &Arc<Layout>) -> Result<u64> {
-        let Comparison { control, sink, tables, feeds, slice, .. } = run;
+        let Comparison { control, sink, tables, feeds, slice, unaffected, .. } = run;
         let topics = tables.all[index].feeds.iter().flat_map(|feed| feeds[*feed].topics.iter().cloned()).collect();
         let mut coverage = Coverage::begin(sink.host, &topics)?;
 
@@ -560,12 +565,13 @@ impl Round {
         let keeps_current_rows = sink.target.keeps_current_rows();
         let mut rows = 0;
 
-        let scanned = sink.target.scan_changes(&renames.stored, control.page_rows(), &mut |position, change| {
+        let page_rows = control.page_rows();
+        let scanned = unaffected.scan_changes(sink, index, &renames.stored, page_rows, &mut |position, change| {
             coverage.add(position);
             if let LoggedChange::Write(row) | LoggedChange::Delete(row) = change {
                 let merged = renames.apply(row);
                 let row = merged.as_ref().unwrap_or(row);
-                if slice.is_some_and(|slice| !slice.contains(index, row)) {
+                if slice.is_some_and(|slice| !slice.contains(index, row)) || unaffected.contains(index, row) {
                     return pacer.row();
                 }
 
@@ -655,7 +661,10 @@ impl Round {
                 let table = &mut run.tables.all[binding.table];
                 if table.is_open && layout.key_columns == 0 {
                     table.keyless_changes += 1;
-                } else if table.is_open && run.slice.is_none_or(|slice| slice.contains(binding.table, &row)) {
+                } else if table.is_open
+                    && run.slice.is_none_or(|slice| slice.contains(binding.table, &row))
+                    && !run.unaffected.contains(binding.table, &row)
+                {
                     let entry = run.tables.entry(&binding, &row, is_deletion || binding.is_deleted(&row), origin);
                     self.push(entry, || binding.detail(&row, has_values))?;
                 }

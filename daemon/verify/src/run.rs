@@ -13,6 +13,7 @@ use crate::{
     round::{Comparison, Round},
     spill::Spill,
     tables::{Table, Tables},
+    unaffected::Unaffected,
 };
 use levada_connector_api::{
     ConnectorError, Result, SinkRecord,
@@ -111,6 +112,7 @@ fn compare<'a>(
         chosen: chosen.iter().cloned().collect(),
         repairs: Spill::new(host.spill_file()?),
         slice: None,
+        unaffected: Unaffected::default(),
     };
     run.tables.has_delete_marks =
         run.sink.stages.flattens_events() || sources.iter().any(|source| source.lock().stages.flattens_events());
@@ -124,6 +126,9 @@ fn compare<'a>(
     discovered?;
     select(&mut run)?;
     run.give_up_stopped_tables();
+    if !run.has_unreached_tables() && run.sink.target.is_change_log() {
+        run.unaffected = Unaffected::find(&control.request.unaffected, &run.feeds, &mut run.tables);
+    }
     if let Some(audit) = &audit {
         reach::limit(&mut run, audit);
     }

@@ -12,14 +12,39 @@ pub(crate) struct FileRows {
     remaining: roaring::treemap::IntoIter,
 }
 
+/// Selects row groups by the least and the greatest stored integer of one field.
+struct GroupFilter {
+    /// The index of the field among those that are read.
+    field: usize,
+    selects: Box<dyn Fn(i64, i64) -> bool + Send + Sync>,
+}
+
 impl FileRows {
     pub(crate) fn open(table: &Table, file: &LiveFile, deleted: &RoaringTreemap, fields: &[Field]) -> Result<Self> {
+        Self::open_groups(table, file, deleted, fields, None)
+    }
+
+    fn open_groups(
+        table: &Table,
+        file: &LiveFile,
+        deleted: &RoaringTreemap,
+        fields: &[Field],
+        filter: Option<&GroupFilter>,
+    ) -> Result<Self> {
         // Opening the file verifies its row count, which the bitmap's size depends on.
         let reader = (deleted.len() < file.file.record_count).then(|| table.read(&file.file, fields)).transpose()?;
         let mut live = RoaringTreemap::new();
         if reader.is_some() {
             live.insert_range(0..file.file.record_count);
             live -= deleted;
+        }
+
+        if let Some((reader, filter)) = reader.as_ref().zip(filter) {
+            for (positions, least, greatest) in reader.integer_bounds(filter.field) {
+                if !(filter.selects)(least, greatest) {
+                    live.remove_range(positions);
+                }
+            }
         }
         Ok(Self { reader, remaining: live.into_iter() })
     }
@@ -46,6 +71,7 @@ pub struct LiveRows {
     fields: Vec<Field>,
     files: vec::IntoIter<LiveFile>,
     current: Option<FileRows>,
+    filter: Option<GroupFilter>,
 }
 
 impl Table {
@@ -62,11 +88,23 @@ impl Table {
         if let Some(live) = files.iter().find(|live| live.has_equality_deletes()) {
             return Err(Error::EqualityDeletes { location: live.file.path.clone() });
         }
-        Ok(LiveRows { table: self.clone(), fields: fields.to_vec(), files: files.into_iter(), current: None })
+        Ok(LiveRows {
+            table: self.clone(),
+            fields: fields.to_vec(),
+            files: files.into_iter(),
+            current: None,
+            filter: None,
+        })
     }
 }
 
 impl LiveRows {
+    /// Skips the row groups of further files for which `selects` rejects the least and the greatest value of the field with
+    /// this index. A row group is read unless it has statistics that are integers, such as the days of a date.
+    pub fn select_row_groups(&mut self, field: usize, selects: impl Fn(i64, i64) -> bool + Send + Sync + 'static) {
+        self.filter = Some(GroupFilter { field, selects: Box::new(selects) });
+    }
+
     /// The next row, with one value for each requested field. After an error, the reader must not be used again.
     pub fn next_row(&mut self) -> Result<Option<Vec<Value>>> {
         loop {
@@ -78,7 +116,8 @@ impl LiveRows {
             self.current = None;
             let Some(file) = self.files.next() else { return Ok(None) };
             let deleted = self.table.deleted_positions(&file)?;
-            self.current = Some(FileRows::open(&self.table, &file, &deleted, &self.fields)?);
+            self.current =
+                Some(FileRows::open_groups(&self.table, &file, &deleted, &self.fields, self.filter.as_ref())?);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! What an audit needs from a table: whether its files exist, which of them a range needs, and what reading them costs.
 
+use super::cells::DAY_MICROS;
 use crate::{config::Settings, error::Failure};
 use levada_connector_api::{
     Bytes, Result,
@@ -102,9 +103,15 @@ pub(super) fn may_have_rows(file: &DataFile, field: &Field, range: &KeyRange) ->
         integer(bytes)
     };
 
-    let is_integer = matches!(field.kind, Type::Int | Type::Long);
-    match bound(&file.metrics.lower_bounds).zip(bound(&file.metrics.upper_bounds)) {
-        Some((least, greatest)) if is_integer => range.overlaps(least, greatest),
+    let bounds = bound(&file.metrics.lower_bounds).zip(bound(&file.metrics.upper_bounds));
+    bounds.is_none_or(|(least, greatest)| may_overlap(&field.kind, range, least, greatest))
+}
+
+/// Whether any stored value of this type from `least` to `greatest` may be in the range.
+pub(super) fn may_overlap(kind: &Type, range: &KeyRange, least: i64, greatest: i64) -> bool {
+    match kind {
+        Type::Int | Type::Long | Type::Timestamp | Type::Timestamptz => range.overlaps(least, greatest),
+        Type::Date => range.overlaps(least.saturating_mul(DAY_MICROS), greatest.saturating_mul(DAY_MICROS)),
         _ => true,
     }
 }

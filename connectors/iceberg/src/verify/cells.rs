@@ -10,7 +10,7 @@ use levada_iceberg::Type;
 use levada_java_compat::calendar::civil;
 use std::io::Write as _;
 
-const DAY_MICROS: i64 = 86_400_000_000;
+pub(super) const DAY_MICROS: i64 = 86_400_000_000;
 
 /// How the values of a type are compared.
 pub(super) fn kind(kind: &Type) -> Kind {

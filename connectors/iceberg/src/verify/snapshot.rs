@@ -3,7 +3,7 @@
 //! A change log's table is read as it will be once its refill is published. A repair in place ends only after a comparison
 //! has found those rows equal, so that comparison cannot wait for the end marker.
 
-use super::audit::{Reads, may_have_rows};
+use super::audit::{Reads, may_have_rows, may_overlap};
 use crate::{
     config::{Mode, Settings},
     error::Failure,
@@ -181,6 +181,13 @@ impl<'a> Snapshot<'a> {
         self.reads.admit(&files)?;
 
         let mut rows = self.table.scan_files(files, fields).map_err(failed)?;
+        if let Some(range) = self.reads.options.range.clone().filter(|_| self.skips_files)
+            && let Some(index) = fields.iter().position(|field| field.name == range.column)
+        {
+            let kind = fields[index].kind.clone();
+            rows.select_row_groups(index, move |least, greatest| may_overlap(&kind, &range, least, greatest));
+        }
+
         while let Some(values) = rows.next_row().map_err(failed)? {
             each(&values)?;
         }

@@ -1,8 +1,9 @@
-//! Probes new and rewritten partitions, so that the upkeep of partitions does not cost a read of their table.
+//! Probes new, rewritten and lost partitions, so that the upkeep of partitions does not cost a read of their table.
 //!
 //! Each probe gives up at once behind a lock (invariant 14). What it has not proved is repaired.
 
 use super::{
+    bounds::remaining_range,
     identities::{PROBE_TIME, has_row},
     number, optional, text, texts,
 };
@@ -47,6 +48,12 @@ pub(crate) async fn probe_files(
             && let Some(condition) = condition(sql, partition, table, filters).await?
         {
             probed.conditions.insert(partition, condition);
+        }
+    }
+
+    for (&table, remaining) in &files.remaining {
+        if let Some(range) = remaining_range(sql, table, remaining, filters).await? {
+            probed.remaining_ranges.insert(table, range);
         }
     }
 

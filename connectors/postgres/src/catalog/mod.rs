@@ -1,5 +1,6 @@
 //! Catalog queries for tables, types, keys, slots and publications.
 
+mod bounds;
 mod children;
 mod datatypes;
 mod declared;

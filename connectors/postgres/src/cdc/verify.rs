@@ -14,7 +14,7 @@ use crate::{
     filter::Filters,
     net::Sql,
     offset::{self, Position},
-    paged_read::{PagedRead, READ_ONLY, kind_of, split_line},
+    paged_read::{PagedRead, READ_ONLY, kind_of, split_line, time_condition},
     quoting::identifier,
     rewrites::locking,
     table::{DecodedRow, Table, VisiblePart, with_text_for},
@@ -24,7 +24,8 @@ use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, ConnectorError, SourceOffset, SourceRecord,
     packed::{PolledRecord, RowBuffer},
     verify::{
-        Column, EventFilter, Kind, LostPosition, Row, ScanOptions, SourceCheck, SourceTable, StoredOffsets, Symptom,
+        Column, EventFilter, KeyRange, Kind, LostPosition, Row, ScanOptions, SourceCheck, SourceTable, StoredOffsets,
+        Symptom,
     },
 };
 use levada_connector_debezium::{repair, signal::Signal};
@@ -198,6 +199,21 @@ fn paged_read<'a>(planner: &'a Planner, info: &'a TableInfo, table: &Table, page
 
     let columns = names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
     PagedRead { columns, from, condition: VisiblePart::of(info, table).and(None), range: None, key, page_rows }
+}
+
+/// Limits the read of a table to a range.
+fn within<'a>(read: PagedRead<'a>, range: Option<&'a KeyRange>, planner: &Planner, info: &TableInfo) -> PagedRead<'a> {
+    let of_times = range.and_then(|range| {
+        let column = info.columns.iter().find(|column| column.name == range.column)?;
+        let (root, ..) = planner.types.root(column.type_oid, column.modifier)?;
+        time_condition(range, &root.name)
+    });
+
+    match (of_times, &read.condition) {
+        (Some(times), Some(visible)) => PagedRead { condition: Some(format!("({visible}) AND {times}")), ..read },
+        (Some(times), None) => PagedRead { condition: Some(times), ..read },
+        (None, _) => PagedRead { range, ..read },
+    }
 }
 
 /// What the sample of a table has found.
@@ -459,7 +475,7 @@ impl SourceCheck for Verifier {
     ) -> api::Result<()> {
         let (moment, (info, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
         let (Capture { planner, output, .. }, names) = (&mut self.capture, table.column_names());
-        let read = PagedRead { range: self.options.range.as_ref(), ..paged_read(planner, info, table, page_rows) };
+        let read = within(paged_read(planner, info, table, page_rows), self.options.range.as_ref(), planner, info);
         let next = self.successors.get(name).and_then(|next| self.tables.get(next));
         let next = next.map(|(info, table)| paged_read(planner, info, table, page_rows));
 

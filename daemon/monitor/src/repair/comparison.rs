@@ -25,6 +25,7 @@ pub(super) fn control(host: &RepairHost, source: &str, order: &CompareRequest) -
         rows_per_second: host.verification_rate(&order.sink),
         source_rows_per_second: snapshot_rate(host, source)
             .filter(|_| host.monitor.profiles.is_change_log(&order.sink)),
+        unaffected: order.unaffected.clone(),
         audit: order.audit.as_ref().map(audit::limits),
         ..Request::default()
     };
@@ -92,7 +93,7 @@ async fn update_verdicts(host: &RepairHost, sink: &str, tables: &[TableReport]) 
         let is_altered = host.view().is_mirror(sink) && table.differences.contains_key(&Difference::Altered);
         if is_altered
             || table.is_unreadable
-            || (table.verdict == Verdict::Equal && last.tables.contains_key(&table.table))
+            || (table.verdict == Verdict::Equal && !table.is_partial && last.tables.contains_key(&table.table))
         {
             last.record(table, &[]);
         }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     pipeline::{Pipeline, Sink},
-    planning::{Check, Deletes},
+    planning::{Check, Deletes, unaffected_range},
 };
 use levada_connector_api::TableCondition;
 use levada_status::repairs::{CompareRequest, Compared, Ticket};
@@ -88,7 +88,16 @@ impl Comparison {
         let records = pipeline.records.iter().filter(|record| tables.contains(&record.table));
         let no_reviews = BTreeMap::new();
         let known = sink.map_or(&no_reviews, |sink| &sink.connector.reviews);
-        let baseline = Baseline::new(records, pipeline.is_mirror(), known);
+        let baseline = Baseline::new(records.clone(), pipeline.is_mirror(), known);
+
+        // Any other limit on deletes is a share of the rows that were compared (invariant 15).
+        let mut unaffected = BTreeMap::new();
+        if scope.repairs && !scope.is_requested && scope.limit == DeleteLimit::UNLIMITED {
+            for record in records {
+                let range = unaffected_range(&turn.consumers.facts(record), &scope.sink);
+                unaffected.extend(range.map(|range| (record.table.clone(), range)));
+            }
+        }
 
         let ticket = turn.tickets.draw();
         turn.commands.push(Command::Compare(CompareRequest {
@@ -99,6 +108,7 @@ impl Comparison {
             repairs: scope.repairs,
             max_deletes: scope.limit.max_deletes(),
             is_requested: scope.is_requested,
+            unaffected,
             audit: None,
         }));
         Self { ticket, sink: scope.sink.clone(), repairs: scope.repairs, baseline, is_cancelled: false }

@@ -60,6 +60,7 @@ mod needs_user;
 mod planner;
 mod repair_end;
 mod steps;
+mod unaffected;
 mod wording;
 
 pub use assessment::Assessment;
@@ -78,3 +79,4 @@ pub(crate) use planner::{Repair, Trigger, audit_deletes, check_resend, limits_lo
 pub(crate) use repair_end::repaired_tables;
 pub(crate) use steps::Cause;
 pub use steps::{Check, Step};
+pub(crate) use unaffected::unaffected_range;

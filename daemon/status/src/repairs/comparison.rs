@@ -1,6 +1,7 @@
 //! A comparison that the owner of a source asks for, and its result. The owner of the sink may run it.
 
 use crate::audit::{AuditOrder, AuditResult};
+use levada_connector_api::verify::KeyRange;
 use levada_table_sync::Outcome;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,9 @@ pub struct CompareRequest {
     pub max_deletes: Option<u64>,
     /// Whether it is part of a user's resynchronization.
     pub is_requested: bool,
+    /// For some of the tables, a range that needs no comparison. Earlier releases ignore this, and compare all rows.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unaffected: BTreeMap<String, KeyRange>,
     /// Set if it is a run of an audit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit: Option<AuditOrder>,

@@ -2,13 +2,13 @@
 
 use super::{
     Cell,
-    cursor::{Cursor, Window, damaged},
+    cursor::{Conversion, Cursor, Window, damaged},
     projection::{Plan, Projection},
 };
 use crate::{DataFile, Error, Field, Result, TableMetadata, storage::Storage};
 use levada_connector_api::Value;
 use levada_formats::{FormatError, ReadLimits, check_parquet_pages, parquet_footer, without_panic};
-use parquet::file::metadata::ParquetMetaData;
+use parquet::file::{metadata::ParquetMetaData, statistics::Statistics};
 use std::{ops::Range, sync::Arc};
 
 /// The first request reads this many bytes from a file's end: all of a small file, and usually the footer of a large
@@ -130,6 +130,30 @@ impl RowReader {
             cells.push(cell);
         }
         Ok(Some(cells))
+    }
+
+    /// The positions of each row group, with the least and the greatest value of the field with this index. It omits the
+    /// groups without such statistics, and all of them unless the stored integers are the field's values.
+    pub(crate) fn integer_bounds(&self, field: usize) -> Vec<(Range<u64>, i64, i64)> {
+        let Some(Plan::Primitive(cursor)) = self.projection.plans.get(field) else { return Vec::new() };
+        let (column, Conversion::Same | Conversion::Long) = self.projection.columns[*cursor] else { return Vec::new() };
+
+        let mut groups = Vec::new();
+        let mut start = 0;
+        for group in self.footer.row_groups() {
+            let positions = start..start + group.num_rows() as u64;
+            start = positions.end;
+
+            let bounds = match group.column(column).statistics() {
+                Some(Statistics::Int32(values)) => {
+                    values.min_opt().zip(values.max_opt()).map(|(min, max)| (i64::from(*min), i64::from(*max)))
+                }
+                Some(Statistics::Int64(values)) => values.min_opt().copied().zip(values.max_opt().copied()),
+                _ => None,
+            };
+            groups.extend(bounds.map(|(least, greatest)| (positions, least, greatest)));
+        }
+        groups
     }
 
     /// Makes `position` the next row. Row groups before it are not fetched.

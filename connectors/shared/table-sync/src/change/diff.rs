@@ -58,7 +58,7 @@ pub(crate) fn diff(
     }
     for part in after.files.keys().filter(|part| !before.files.contains_key(part)) {
         let attach = Change::new(Likely, ChangeSubject::AttachedPartition, "a new partition already had rows");
-        let scope = conditions.get(part).map(|condition| RowScope::of(condition));
+        let scope = conditions.get(part).map(RowScope::of);
         changes.push(Change { scope, ..attach.keeping_rows(true).unless_empty(*part) });
     }
     changes

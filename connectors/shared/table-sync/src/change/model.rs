@@ -2,6 +2,7 @@
 
 use super::{ChangeSubject, RowScope};
 use crate::table::{revision::Revision, written::Fact};
+use levada_connector_api::verify::KeyRange;
 use levada_table_format::is_default;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -87,6 +88,9 @@ pub struct Change {
     /// Set if only some rows have to be sent again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scope: Option<RowScope>,
+    /// Set if it has left the rows in a range of a column alone, so that only the others have to be compared.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unaffected: Option<RowScope<KeyRange>>,
     /// Whether every row still has its key, and every column name its type.
     #[serde(skip)]
     pub keeps_rows: bool,
@@ -112,6 +116,7 @@ impl Change {
             log_repair: None,
             has_own_id: true,
             scope: None,
+            unaffected: None,
             keeps_rows: false,
             needs_rows_in: None,
         }

@@ -8,40 +8,42 @@ const MAX_CONDITION_BYTES: usize = 8 << 10;
 
 /// The rows that a change is limited to. A change replaces the earlier one with its subject, which may still be open,
 /// so each condition has its own revision. Earlier releases ignore this, and read all rows.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RowScope {
-    /// The SQL conditions, oldest first.
-    conditions: Vec<(Revision, String)>,
+///
+/// A condition is SQL that selects the changed rows, or a range of a column that has none of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowScope<C = String> {
+    /// The conditions, oldest first.
+    conditions: Vec<(Revision, C)>,
     /// The last revision at which any row may have changed.
     whole: Revision,
 }
 
-impl RowScope {
-    /// The rows that match an SQL condition.
-    pub fn of(condition: &str) -> Self {
-        Self { conditions: vec![(0, condition.to_owned())], whole: 0 }
+impl<C: Serialize> RowScope<C> {
+    /// The scope of one condition.
+    pub fn of(condition: impl Into<C>) -> Self {
+        Self { conditions: vec![(0, condition.into())], whole: 0 }
     }
 
     /// The scope once its change has this `revision`. `replaced` has the revision and the scope of the earlier change.
     pub(crate) fn succeeding(self, replaced: Option<(Revision, Option<Self>)>, revision: Revision) -> Self {
         let mut scope = match replaced {
-            None => Self::default(),
+            None => Self { conditions: Vec::new(), whole: 0 },
             Some((_, Some(earlier))) => earlier,
-            Some((whole, None)) => Self { whole, ..Self::default() },
+            Some((whole, None)) => Self { conditions: Vec::new(), whole },
         };
         scope.conditions.extend(self.conditions.into_iter().map(|(_, condition)| (revision, condition)));
 
-        while scope.conditions.iter().map(|(_, condition)| condition.len()).sum::<usize>() > MAX_CONDITION_BYTES {
+        let bytes = |(_, condition): &(Revision, C)| serde_json::to_string(condition).map_or(0, |text| text.len());
+        while scope.conditions.iter().map(bytes).sum::<usize>() > MAX_CONDITION_BYTES {
             scope.whole = scope.conditions.remove(0).0;
         }
         scope
     }
 
     /// The conditions that are newer than `revision`, or `None` if any row may have changed since.
-    pub fn since(&self, revision: Revision) -> Option<impl Iterator<Item = &str>> {
+    pub fn since(&self, revision: Revision) -> Option<impl Iterator<Item = &C>> {
         let newer = self.conditions.iter().filter(move |(added, _)| *added > revision);
-        (self.whole <= revision).then(|| newer.map(|(_, condition)| condition.as_str()))
+        (self.whole <= revision).then(|| newer.map(|(_, condition)| condition))
     }
 }
 
@@ -50,7 +52,7 @@ mod tests {
     use super::*;
 
     fn since(scope: &RowScope, revision: Revision) -> Option<Vec<&str>> {
-        scope.since(revision).map(Iterator::collect)
+        Some(scope.since(revision)?.map(String::as_str).collect())
     }
 
     #[test]

@@ -496,6 +496,7 @@ impl Histories {
                 let before = &*scan.probed.applied(before, table);
                 let mut changes = diff(before, table, former, &scan.filled, &scan.probed.conditions, self.types);
                 if self.is_change_log {
+                    scan.probed.limit_detachment(table, &mut changes);
                     changes.extend(suspect_rewrite(before, table));
                     changes.extend(log_changes(before, table, self.types));
                 }

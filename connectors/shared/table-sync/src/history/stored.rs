@@ -168,8 +168,11 @@ impl History {
         self.earlier_doubts = self.doubts();
 
         let is_replaced = |old: &mut Change| log_repair::supersedes(&change, old);
-        let replaced = self.changes.extract_if(.., is_replaced).last().map(|old| (old.revision, old.scope));
-        let scope = change.scope.clone().map(|scope| scope.succeeding(replaced, self.last_added));
+        let replaced = self.changes.extract_if(.., is_replaced).last();
+        let earlier_scope = replaced.as_ref().map(|old| (old.revision, old.scope.clone()));
+        let scope = change.scope.clone().map(|scope| scope.succeeding(earlier_scope, self.last_added));
+        let earlier_range = replaced.map(|old| (old.revision, old.unaffected));
+        let unaffected = change.unaffected.clone().map(|range| range.succeeding(earlier_range, self.last_added));
 
         if self.changes.len() >= MAX_CHANGES
             && let Some((least, _)) = self.changes.iter().enumerate().min_by_key(|(_, old)| old.certainty)
@@ -179,6 +182,7 @@ impl History {
         self.changes.push(Change {
             revision: self.last_added,
             scope,
+            unaffected,
             needs_rows_in: None,
             keeps_rows: false,
             ..change

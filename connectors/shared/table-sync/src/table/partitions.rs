@@ -1,6 +1,9 @@
-//! What a source finds out about new and rewritten partitions, so that their upkeep does not cost a read of the whole table.
+//! What a source finds out about new, rewritten and dropped partitions, so that their upkeep does not cost a read of
+//! the whole table.
 
 use super::identity::Table;
+use crate::change::{Change, ChangeSubject, RowScope};
+use levada_connector_api::verify::KeyRange;
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
@@ -13,6 +16,8 @@ pub struct NewFiles {
     pub added: BTreeMap<u64, u64>,
     /// The tables and partitions that had another file, and may be intact.
     pub rewritten: BTreeSet<u64>,
+    /// For each table that has lost a partition, the partitions that have been attached all along with the same file.
+    pub remaining: BTreeMap<u64, BTreeSet<u64>>,
 }
 
 impl NewFiles {
@@ -32,6 +37,11 @@ impl NewFiles {
                 Some(_) => {}
             }
         }
+
+        if before.files.keys().any(|relation| !after.files.contains_key(relation)) {
+            let remaining = after.files.iter().filter(|(relation, file)| before.files.get(relation) == Some(file));
+            self.remaining.insert(after.id, remaining.map(|(relation, _)| *relation).collect());
+        }
     }
 }
 
@@ -43,6 +53,8 @@ pub struct ProbedFiles {
     pub intact: BTreeSet<u64>,
     /// For the other new partitions, the SQL condition that selects their rows from their table.
     pub conditions: BTreeMap<u64, String>,
+    /// By the id of its table, a range that [`NewFiles::remaining`] cover without a gap. No lost partition had a row in it.
+    pub remaining_ranges: BTreeMap<u64, KeyRange>,
 }
 
 impl ProbedFiles {
@@ -54,6 +66,21 @@ impl ProbedFiles {
         Self {
             intact: relations().filter(|relation| self.intact.contains(relation)).collect(),
             conditions: relations().filter_map(condition).collect(),
+            remaining_ranges: self
+                .remaining_ranges
+                .get(&table.id)
+                .map(|range| (table.id, range.clone()))
+                .into_iter()
+                .collect(),
+        }
+    }
+
+    /// Notes in the `changes` of a table which of its rows the loss of a partition has left alone.
+    pub(crate) fn limit_detachment(&self, table: &Table, changes: &mut [Change]) {
+        let Some(range) = self.remaining_ranges.get(&table.id) else { return };
+
+        for change in changes.iter_mut().filter(|change| change.subject == ChangeSubject::DetachedPartition) {
+            change.unaffected = Some(RowScope::of(range.clone()));
         }
     }
 
@@ -64,5 +91,26 @@ impl ProbedFiles {
             table.to_mut().files.insert(*relation, *file);
         }
         table
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn remaining(before: &[(u64, u64)], after: &[(u64, u64)]) -> Option<BTreeSet<u64>> {
+        let table = |files: &[(u64, u64)]| Table { id: 1, files: files.iter().copied().collect(), ..Table::default() };
+
+        let mut files = NewFiles::default();
+        files.add(&table(before), &table(after));
+        files.remaining.remove(&1)
+    }
+
+    #[test]
+    fn a_new_or_reattached_partition_may_cover_the_rows_of_a_lost_one() {
+        let before = [(5, 50), (6, 60), (7, 70)];
+
+        assert_eq!(remaining(&before, &[(6, 60), (7, 71), (8, 80)]), Some([6].into()));
+        assert_eq!(remaining(&before, &[(5, 50), (6, 60), (7, 70), (8, 80)]), None);
     }
 }

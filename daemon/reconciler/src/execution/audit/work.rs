@@ -61,6 +61,7 @@ pub(super) fn request(pipeline: &Pipeline, ticket: Ticket, work: &Work, budget: 
         repairs,
         max_deletes,
         is_requested: false,
+        unaffected: BTreeMap::new(),
         audit: Some(AuditOrder { budget, task }),
     }
 }
