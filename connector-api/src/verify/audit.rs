@@ -38,7 +38,8 @@ impl ScanOptions {
     }
 }
 
-/// The rows in which an integer column of the key lies between two bounds.
+/// The rows in which an integer, date or timestamp column of the key lies between two bounds. Those of a date or a timestamp
+/// are microseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KeyRange {
