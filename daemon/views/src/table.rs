@@ -9,7 +9,7 @@ use crate::{
 };
 use levada_connector_api::SourceOffset;
 use levada_status::time::TablePeriods;
-use levada_table_sync::{Column, Contents, EarlierFiles, TableRecord, change::ChangeSubject, history::History};
+use levada_table_sync::{Column, EarlierFiles, TableRecord, change::ChangeSubject, history::History};
 use serde::Deserialize;
 use std::hash::Hasher as _;
 
@@ -52,11 +52,6 @@ impl LogQuery {
     /// Reads a table's offset in a CDC source. `None` if that lacks the table's definition.
     pub fn parse(offset: &SourceOffset) -> Option<Self> {
         Self::of_table(&History::deserialize(offset).ok()?)
-    }
-
-    /// Whether a table's offset in a CDC source says that it has had rows.
-    pub fn has_had_rows(offset: &SourceOffset) -> bool {
-        History::deserialize(offset).is_ok_and(|history| history.contents == Contents::Rows)
     }
 
     /// The table of a stream application's results. If it `was_reset`, earlier files may have other types.
