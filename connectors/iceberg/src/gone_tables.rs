@@ -8,8 +8,9 @@ use crate::{
     assignment::{Assignment, Owned, Slot},
     kinds::OLD_TABLE_KEPT,
     lane::Lanes,
+    provisional::is_provisional,
     route::table_of_topic,
-    table::{Services, TableSink, is_provisional},
+    table::{CurrentWriter, Services, Writer},
 };
 use levada_connector_api::Diagnostic;
 use levada_iceberg::catalog::TableIdent;
@@ -64,7 +65,7 @@ impl Renames {
 
     /// The partition of a table that is to be emptied now. It must have all records before the announcement, which would
     /// add rows again, and no later one, which belongs to another source table.
-    pub(crate) fn slot_to_empty(&self, topic: &str, table: &TableSink, assignment: &Assignment) -> Option<Slot> {
+    pub(crate) fn slot_to_empty(&self, topic: &str, table: &CurrentWriter, assignment: &Assignment) -> Option<Slot> {
         let rename = self.0.get(topic).filter(|rename| rename.is_succeeded)?;
         let [(slot, owned)] = assignment.of_topic(Some(topic))[..] else { return None };
 
@@ -75,16 +76,16 @@ impl Renames {
     /// The report on a table that keeps the rows of a gone one, although they have to be erased within `limit`.
     pub(crate) fn check(
         &self,
-        (topic, table): (&str, &TableSink),
+        (topic, table): (&str, &Writer),
         limit: Duration,
         services: &Services,
         assignment: &Assignment,
     ) -> Option<Diagnostic> {
         let (slot, gone) = assignment.gone(topic)?;
-        let name = table.ident.to_string();
+        let name = table.ident().to_string();
 
         match self.0.get(topic) {
-            Some(_) if table.is_retired(slot) => {
+            Some(_) if table.current().is_some_and(|table| table.is_retired(slot)) => {
                 services.context.withdraw_diagnostic(&OLD_TABLE_KEPT, &name);
                 None
             }
@@ -121,7 +122,7 @@ pub(crate) fn withdraw_reports(lanes: &Lanes, services: &Services, assignment: &
             && services.settings.erasure_limit().is_some()
             && let Some(lane) = lanes.get(&owned.partition.topic)
         {
-            services.context.withdraw_diagnostic(&OLD_TABLE_KEPT, &lane.table.ident.to_string());
+            services.context.withdraw_diagnostic(&OLD_TABLE_KEPT, &lane.writer.ident().to_string());
         }
     }
 }
@@ -138,8 +139,8 @@ fn last_successor<'a>(gone: &'a Gone, services: &Services, assignment: &'a Assig
 
 /// Whether this task has committed records of a partition, or created its empty table.
 fn has_own_table(slot: Slot, owned: &Owned, lanes: &Lanes) -> bool {
-    match lanes.get(&owned.partition.topic).filter(|lane| lane.table.exists()) {
-        Some(lane) => lane.table.committed_offset(slot).is_some() || lane.table.is_provisional,
+    match lanes.get(&owned.partition.topic).filter(|lane| lane.writer.exists()) {
+        Some(lane) => lane.writer.committed_offset(slot).is_some() || lane.writer.is_provisional(),
         None => !owned.table_offsets.is_empty(),
     }
 }

@@ -5,17 +5,15 @@
 //! those (invariant 7). Once the table works again, the task reads from there, and only this table gets the records.
 
 use crate::{
-    assignment::{Assignment, Owned, Slot},
-    config::Mode,
+    assignment::{Assignment, Slot},
     error::{Failure, TableGone, endpoint_fault},
-    event::{Action, Event},
-    replay,
-    table::{Mirror, Services, TableSink, detached},
+    event::Event,
+    table::{Services, Writer, detached},
 };
-use levada_connector_api::{ConnectorError, Diagnostic, ErrorKind, Fix, Remedy, SinkRecord, block::RecordRef};
+use levada_connector_api::{ConnectorError, ErrorKind, Fix, Remedy, SinkRecord, block::RecordRef};
 use levada_table_format::calls::{FailureClass, Retry, TableFailure};
-use levada_table_sync::target::follower::{Stop, TableError, TableErrorKind};
-use std::{borrow::Cow, collections::BTreeMap, ops::Range, sync::Arc, time::Instant};
+use levada_table_sync::target::follower::Stop;
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Instant};
 
 /// Until this many failures in a row, a full buffer holds back the task instead of being dropped.
 const FAILURES_BEFORE_SHEDDING: u32 = 3;
@@ -47,11 +45,7 @@ impl Outage {
 
 /// A table and its position in the task's records.
 pub(crate) struct Lane {
-    pub table: TableSink,
-    /// Set with `preset=mirror`, where the lane belongs to a topic and its table can change its name.
-    mirror: Option<Mirror>,
-    /// Whether no change has shown the table's name after the user's transforms yet.
-    is_name_guessed: bool,
+    pub writer: Writer,
     /// Whether the table has to be loaded even if no record arrives.
     pub needs_check: bool,
     /// Whether its outage has begun since [`check_after_outage`] last ran.
@@ -61,52 +55,24 @@ pub(crate) struct Lane {
     missed: BTreeMap<Slot, i64>,
     /// The record that the table could not take. It is offered again at each retry.
     blocked: Option<(Slot, SinkRecord)>,
-    /// Set while a mirrored table has a blocked record.
-    stop: Option<Stop>,
     /// The records that are read again for this table.
     replays: BTreeMap<Slot, Range<i64>>,
-    /// Whether a history has been checked for the changes that the sink has written before.
-    is_past_checked: bool,
-    /// The report of a history that could not get all of them back.
-    pub lost_past: Option<Diagnostic>,
 }
 
 impl Lane {
-    pub(crate) fn new(table: TableSink) -> Self {
+    pub(crate) fn new(writer: Writer) -> Self {
         Self {
-            table,
-            mirror: None,
-            is_name_guessed: false,
+            writer,
             needs_check: false,
             has_new_outage: false,
             outage: None,
             missed: BTreeMap::new(),
             blocked: None,
-            stop: None,
             replays: BTreeMap::new(),
-            is_past_checked: false,
-            lost_past: None,
         }
     }
 
-    /// The lane of a partition's topic.
-    pub(crate) fn mirroring(owned: &Owned, services: &Services) -> Self {
-        let (mirror, table) = Mirror::new(owned, services);
-        Self { mirror: Some(mirror), ..Self::new(table) }
-    }
-
-    /// The lane of a topic whose first record is an announcement or an end marker.
-    pub(crate) fn of_end_marker(table: TableSink) -> Self {
-        Self { is_name_guessed: true, ..Self::new(table) }
-    }
-
-    /// What follows the word "table" in messages. `key` is the lane's key in the task.
-    pub(crate) fn name<'a>(&self, key: &'a str) -> Cow<'a, str> {
-        let mirrored = self.mirror.as_ref().map(|mirror| mirror.name(&self.table));
-        mirrored.or_else(|| self.table.history_name()).map_or(Cow::Borrowed(key), Cow::Owned)
-    }
-
-    /// Gives an event to the table.
+    /// Gives an event to the table. If that needs earlier records first, it skips all until those are read again.
     pub(crate) fn accept(
         &mut self,
         event: &Event<'_>,
@@ -114,74 +80,22 @@ impl Lane {
         services: &Services,
         assignment: &Assignment,
     ) -> Result<(), Failure> {
-        if let Some(mirror) = &mut self.mirror {
-            return mirror.accept(&mut self.table, event, slot, services, assignment);
+        if let Some(earlier_offset) = self.writer.accept(event, slot, services, assignment)? {
+            self.miss(slot, earlier_offset);
         }
-
-        if self.is_name_guessed && event.action != Action::Announce {
-            self.confirm_name(event.record, services)?;
-        }
-        if !self.is_past_checked && self.begins_earlier(event, slot, services, assignment)? {
-            return Ok(());
-        }
-
-        match self.table.accept(event, slot, services, assignment) {
-            // A history may not skip a change, and the other tables need not wait for it.
-            Err(Failure::Record(reason))
-                if services.settings.keys.mode().is_change_log() && !services.settings.tolerates_errors =>
-            {
-                let offset = event.record.offset();
-                Err(ConnectorError::retriable(format!("the change at offset {offset} does not fit: {reason}")).into())
-            }
-            outcome => outcome,
-        }
-    }
-
-    /// Takes the table that the topic's first change names. Nothing is buffered yet.
-    fn confirm_name(&mut self, record: RecordRef<'_>, services: &Services) -> Result<(), Failure> {
-        let named = TableSink::history(record.original_topic(), record.topic(), services)?;
-        if named.ident != self.table.ident {
-            self.table = named;
-            self.is_past_checked = false;
-        }
-
-        self.is_name_guessed = false;
         Ok(())
     }
 
-    /// Whether a history was deleted, and gets the records before this one first. It skips all until they are read again.
-    fn begins_earlier(
-        &mut self,
-        event: &Event<'_>,
-        slot: Slot,
-        services: &Services,
-        assignment: &Assignment,
-    ) -> Result<bool, Failure> {
-        // A new table needs no request yet, and that of a gone source table stays deleted.
-        let has_no_past = |owned: &Owned| owned.table_offsets.is_empty() || owned.announced.gone.is_some();
-        if event.action == Action::Announce && assignment.get(slot).is_none_or(has_no_past) {
-            return Ok(false);
-        }
+    /// The search for a resynchronization that supersedes the blocked record.
+    fn stop(&self) -> Option<&Stop> {
+        self.writer.mirror()?.stop.as_deref()
+    }
 
-        let keys = &services.settings.keys;
-        let offset = event.record.offset();
-        let mut found = None;
-        if keys.mode() == Mode::History
-            && let Some(owned) = assignment.get(slot)
-        {
-            self.table.load(services, assignment)?;
-            found = replay::find(&self.table, (slot, owned), offset, services)?;
+    fn unblock(&mut self) {
+        self.blocked = None;
+        if let Some(mirror) = self.writer.mirror_mut() {
+            mirror.stop = None;
         }
-        self.is_past_checked = true;
-
-        let Some(found) = found else { return Ok(false) };
-        self.lost_past = found.loss;
-        if found.start_offset == offset {
-            return Ok(false);
-        }
-
-        self.miss(slot, found.start_offset);
-        Ok(true)
     }
 
     /// Whether the table takes a record now. If it skips the record, that is noted.
@@ -203,14 +117,16 @@ impl Lane {
     /// Gives a skipped record to the search for a resynchronization.
     fn search(&mut self, slot: Slot, record: RecordRef<'_>) {
         let is_blocked = self.blocked.as_ref().is_some_and(|(own, _)| *own == slot);
-        let Some(stop) = self.stop.as_mut().filter(|_| is_blocked) else { return };
+        let Some(stop) = self.writer.mirror_mut().and_then(|mirror| mirror.stop.as_mut()).filter(|_| is_blocked) else {
+            return;
+        };
         stop.search(&record.unpack());
         self.skip_superseded();
     }
 
     /// If a resynchronization supersedes the blocked record, the table resumes at its beginning.
     fn skip_superseded(&mut self) {
-        if let Some(stop) = self.stop.take_if(|stop| stop.is_superseded())
+        if let Some(stop) = self.writer.mirror_mut().and_then(|mirror| mirror.stop.take_if(|stop| stop.is_superseded()))
             && let Some((slot, _)) = self.blocked.take()
         {
             self.missed.insert(slot, stop.resume_offset());
@@ -220,7 +136,7 @@ impl Lane {
 
     /// Whether the records that are still to come may end the outage.
     pub(crate) fn is_searching(&self) -> bool {
-        self.stop.as_ref().is_some_and(|stop| stop.search_offset().is_some() && !stop.is_final())
+        self.stop().is_some_and(|stop| stop.search_offset().is_some() && !stop.is_final())
     }
 
     fn miss(&mut self, slot: Slot, offset: i64) {
@@ -236,12 +152,9 @@ impl Lane {
     /// Records a failure of an attempt that began at `started`.
     pub(crate) fn fail(&mut self, error: ConnectorError, started: Instant, services: &Services) {
         let failures = self.outage.as_ref().map_or(0, |outage| outage.failures);
-        self.stop = self.mirror.as_ref().and(self.blocked.as_ref()).map(|(_, record)| {
-            let kind =
-                if error.kind == ErrorKind::Retriable { TableErrorKind::Transient } else { TableErrorKind::Table };
-            let cause = TableError::within(&error).cloned().unwrap_or_else(|| TableError::new(kind, &error.message));
-            Stop::after(self.stop.take(), record, cause)
-        });
+        if let Some((mirror, (_, record))) = self.writer.mirror_mut().zip(self.blocked.as_ref()) {
+            mirror.block(record, &error);
+        }
         self.has_new_outage |=
             error.kind == ErrorKind::Fatal && self.outage.as_ref().is_none_or(|it| it.kind != error.kind);
 
@@ -249,12 +162,12 @@ impl Lane {
             fault: endpoint_fault(&error),
             blocked_ms: started.elapsed().as_millis() as u64,
             commit_interval_ms: Some(services.settings.keys.commit_interval.as_millis() as u64),
-            ..self.stop.as_ref().map_or_else(|| failure_of(&error, services), |stop| stop.failure(FailureClass::Target))
+            ..self.stop().map_or_else(|| failure_of(&error, services), |stop| stop.failure(FailureClass::Target))
         };
         self.outage = Some(Outage {
             kind: error.kind,
             rejection: error.rejection(),
-            message: self.stop.as_ref().map_or(error.message, |stop| stop.cause().to_string()),
+            message: self.stop().map_or(error.message, |stop| stop.cause().to_string()),
             unreported: Some(failure),
             failures,
             due_since: None,
@@ -268,8 +181,7 @@ impl Lane {
             return self.due_since().is_some();
         }
 
-        let due_at = self.mirror.as_ref().map_or_else(|| self.table.announcement_retry_at(), |mirror| mirror.due_at);
-        self.needs_check || due_at.is_some_and(|due_at| due_at <= now)
+        self.needs_check || self.writer.due_at().is_some_and(|due_at| due_at <= now)
     }
 
     /// `None` unless the table is failing, and its next attempt is due.
@@ -285,9 +197,9 @@ impl Lane {
     /// Releases the memory of a table that keeps failing.
     pub(crate) fn shed(&mut self) {
         if self.outage.as_ref().is_some_and(|outage| outage.failures >= FAILURES_BEFORE_SHEDDING) {
-            for (slot, offset) in self.table.shed() {
+            for (slot, offset) in self.writer.shed() {
                 // The blocked record no longer follows the buffered ones.
-                (self.blocked, self.stop) = (None, None);
+                self.unblock();
                 self.miss(slot, offset);
             }
         }
@@ -296,28 +208,11 @@ impl Lane {
     /// Commits the buffer and offers the blocked record again. Returns whether a snapshot was created.
     pub(crate) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
         if self.needs_check {
-            if self.table.exists() {
-                let is_idle = !self.is_skipping() && self.table.buffered_bytes() == 0;
-                match self.table.load(services, assignment) {
-                    // Users drop the old table of a rename, as its report asks them to.
-                    Err(Failure::Task(error))
-                        if TableGone::marks(&error) && is_idle && self.table.has_gone_source(assignment) =>
-                    {
-                        self.table.unload(services);
-                        self.is_past_checked = false;
-                    }
-                    outcome => outcome?,
-                }
-            }
-            self.table.check_history(services, assignment)?;
+            self.writer.check(self.is_skipping(), services, assignment)?;
             self.needs_check = false;
         }
 
-        let has_committed = self.table.commit(services, assignment)?;
-        self.table.apply_announced(services, assignment)?;
-        if let Some(mirror) = &mut self.mirror {
-            mirror.resume(&mut self.table, services, assignment)?;
-        }
+        let has_committed = self.writer.commit(services, assignment)?;
         if let Some((slot, record)) = self.blocked.clone() {
             match self.accept(&Event::of(&record, &services.settings.keys)?, slot, services, assignment) {
                 // A rejection is reported when the record is read again.
@@ -325,7 +220,9 @@ impl Lane {
                 Err(failure) => return Err(failure),
             }
         }
-        (self.outage, self.blocked, self.stop) = (None, None, None);
+
+        self.outage = None;
+        self.unblock();
         Ok(has_committed)
     }
 
@@ -341,7 +238,7 @@ impl Lane {
 
     /// The offsets of the buffered records, and of the first skipped ones.
     pub(crate) fn uncommitted(&self) -> impl Iterator<Item = (Slot, i64)> {
-        self.table.buffered_offsets().chain(self.missed.iter().map(|(slot, offset)| (*slot, *offset)))
+        self.writer.buffered_offsets().chain(self.missed.iter().map(|(slot, offset)| (*slot, *offset)))
     }
 
     pub(crate) fn is_skipping(&self) -> bool {
@@ -350,12 +247,12 @@ impl Lane {
 
     /// Forgets a partition, with its buffered and skipped records.
     pub(crate) fn forget(&mut self, slot: Slot) {
-        self.table.forget(slot);
-        self.is_past_checked = false;
+        self.writer.forget(slot);
         self.missed.remove(&slot);
         self.replays.remove(&slot);
-        self.blocked.take_if(|(own, _)| *own == slot);
-        self.stop.take_if(|_| self.blocked.is_none());
+        if self.blocked.as_ref().is_some_and(|(own, _)| *own == slot) {
+            self.unblock();
+        }
         if self.uncommitted().next().is_none() {
             self.outage = None;
         }
@@ -385,8 +282,8 @@ pub(crate) fn check_after_outage(lanes: &mut Lanes, assignment: &Assignment) {
         lane.has_new_outage = false;
 
         // A lane outlives its partition, and then belongs to another task.
-        if lane.outage.is_none() && lane.table.exists() && !assignment.of_topic(Some(topic)).is_empty() {
-            lane.table.mark_stale();
+        if lane.outage.is_none() && lane.writer.exists() && !assignment.of_topic(Some(topic)).is_empty() {
+            lane.writer.mark_stale();
             lane.needs_check = true;
         }
     }

@@ -7,11 +7,12 @@
 //! 4. `offsets` are stored in the same commit, which makes delivery exactly once without a coordinator.
 //!
 //! `round` commits several tables at a time, and `lane` keeps the failure of one table from stopping the others.
-//! `config::Mode` names the four kinds of table. With a preset, every change of a table's schema is a
-//! `table::transition`, and rows that are sent again are out of the readers' sight until they are whole (`staging`).
+//! `config::Mode` names the four kinds of table, and a `table::Writer` has a type for each. With a preset, every change of
+//! a table's schema is a `table::transition`, and rows that are sent again are out of the readers' sight until they are
+//! whole (`staging`).
 //! With `preset=mirror`, `mirror` decides how a table follows its source.
-//! With `preset=changes`, `table::history` orders the changes, and `row::replacement` follows their types.
-//! `table::refill` stages the rows that its source sends again, and `table::announcement` follows a table without a row.
+//! With `preset=changes`, `table::change_log` orders the changes, follows the announcements and stages the rows that its
+//! source sends again. `row::replacement` follows the types.
 //! If that preset upserts, `table::current` keeps only the last change of each row, and `moments` gives all
 //! tables a time at which they show one commit of their source. `warehouse` shows the tables to the node's own catalog.
 
@@ -37,9 +38,9 @@ mod moments;
 mod offsets;
 mod pins;
 mod preview;
+mod provisional;
 mod refill;
 mod registration;
-mod replay;
 mod round;
 mod route;
 mod row;

@@ -86,8 +86,8 @@ impl Moments {
         let cut = self.search(lanes, services, assignment).filter(|cut| !cut.is_behind)?;
 
         let working = || lanes.values().filter(|lane| lane.outage.is_none());
-        let buffered: usize = working().map(|lane| lane.table.buffered_records()).sum();
-        let beyond = |(lane, end): (&Lane, i64)| lane.table.buffered_records() - lane.table.records_below(end);
+        let buffered: usize = working().map(|lane| lane.writer.buffered_records()).sum();
+        let beyond = |(lane, end): (&Lane, i64)| lane.writer.buffered_records() - records_below(lane, end);
         let held: usize = members(&cut, lanes).map(beyond).sum();
 
         let earlier = self.last_step.and_then(|last| last.holding).filter(|(own, _)| *own == cut.mark.sequence);
@@ -130,9 +130,9 @@ impl Moments {
         let mut below = 0;
         let mut beyond = 0;
         for (lane, end) in members(cut, lanes) {
-            let count = lane.table.records_below(end);
+            let count = records_below(lane, end);
             below += count;
-            beyond += lane.table.buffered_records() - count;
+            beyond += lane.writer.buffered_records() - count;
         }
 
         // Without progress, the records of a large transaction would wait for its end, and without a limit.
@@ -140,12 +140,14 @@ impl Moments {
             && match occasion {
                 Occasion::Interval => below > 0,
                 Occasion::Step => true,
-                Occasion::FullBuffer => beyond * 4 <= lanes.values().map(|lane| lane.table.buffered_records()).sum(),
+                Occasion::FullBuffer => beyond * 4 <= lanes.values().map(|lane| lane.writer.buffered_records()).sum(),
                 Occasion::Demand => false,
             };
         if is_limited {
             for (topic, lane) in lanes {
-                lane.table.end_at(cut.ends.get(&**topic).copied());
+                if let Some(table) = lane.writer.current_mut() {
+                    table.end_at(cut.ends.get(&**topic).copied());
+                }
             }
         }
         is_limited
@@ -198,8 +200,8 @@ impl Moments {
     /// Reports the moment of a round that has ended at its cut.
     pub(crate) fn end(&mut self, has_succeeded: bool, lanes: &mut Lanes, services: &Services, assignment: &Assignment) {
         let Some(cut) = self.cut.take() else { return };
-        for lane in lanes.values_mut() {
-            lane.table.end_at(None);
+        for table in lanes.values_mut().filter_map(|lane| lane.writer.current_mut()) {
+            table.end_at(None);
         }
 
         if has_succeeded {
@@ -209,8 +211,7 @@ impl Moments {
 
     /// A table that has just failed leaves the previous moment in place, and is left out of the next.
     fn report_if_reached(&mut self, cut: ConsumedCut, lanes: &Lanes, services: &Services, assignment: &Assignment) {
-        let is_reached =
-            members(&cut, lanes).all(|(lane, end)| lane.outage.is_none() && lane.table.records_below(end) == 0);
+        let is_reached = members(&cut, lanes).all(|(lane, end)| lane.outage.is_none() && records_below(lane, end) == 0);
         if !is_reached || is_passed(&cut, lanes, assignment) {
             return;
         }
@@ -220,7 +221,7 @@ impl Moments {
         }
 
         let is_seen = |owned: &Owned| {
-            owned.table_offsets.is_empty() || lanes.get(&owned.partition.topic).is_some_and(|lane| lane.table.exists())
+            owned.table_offsets.is_empty() || lanes.get(&owned.partition.topic).is_some_and(|lane| lane.writer.exists())
         };
 
         // An earlier time says nothing about a table that was another task's, or that was left out.
@@ -315,11 +316,15 @@ fn exclusion(owned: &Owned, lane: Option<&Lane>) -> Option<LeftOut> {
         // A source with cuts writes topics of one partition.
         _ if owned.partition.partition > 0 => Some(LeftOut::OtherSource),
         Some(lane) if lane.outage.is_some() => Some(LeftOut::Stopped),
-        Some(lane) if !lane.table.is_on_main_branch() => Some(LeftOut::OnBranch),
-        Some(lane) if lane.table.is_staging() => Some(LeftOut::CatchingUp),
+        Some(lane) if lane.writer.current().is_some_and(|table| !table.is_on_main_branch()) => Some(LeftOut::OnBranch),
+        Some(lane) if lane.writer.is_staging() => Some(LeftOut::CatchingUp),
         Some(lane) if lane.is_skipping() || owned.next < owned.replay_end => Some(LeftOut::CatchingUp),
         _ => None,
     }
+}
+
+fn records_below(lane: &Lane, end_offset: i64) -> usize {
+    lane.writer.current().map_or(0, |table| table.records_below(end_offset))
 }
 
 /// The tables that end at a cut, each with its end offset.
@@ -330,7 +335,7 @@ fn members<'a>(cut: &'a ConsumedCut, lanes: &'a Lanes) -> impl Iterator<Item = (
 /// Whether a table has applied a record beyond a cut, as in a forced commit.
 fn is_passed(cut: &ConsumedCut, lanes: &Lanes, assignment: &Assignment) -> bool {
     let applied = |slot: Slot, owned: &Owned| match lanes.get(&owned.partition.topic) {
-        Some(lane) if lane.table.exists() => lane.table.applied_end_offset(slot),
+        Some(lane) if lane.writer.exists() => lane.writer.current()?.applied_end_offset(slot),
         _ => owned.table_offsets.values().max().copied(),
     };
     assignment

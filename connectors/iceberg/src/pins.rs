@@ -6,10 +6,10 @@ use crate::{
     config::{Mode, Settings},
     doctor::Impatient,
     offsets::{self, Offsets},
+    provisional::is_provisional,
     refill::Refill,
     round::TABLES_AT_A_TIME,
     route::table_of_topic,
-    table::is_provisional,
 };
 use levada_connector_api::{
     ConnectorError, Result, TopicPartition,

@@ -61,7 +61,7 @@ impl Round<'_> {
         let (started, total) = (Instant::now(), lanes.len());
         let outcome = Mutex::new(Outcome::default());
 
-        let group = |lane: &Lane| (lane.outage.is_some(), lane.table.buffered_bytes() > LARGE_BYTES);
+        let group = |lane: &Lane| (lane.outage.is_some(), lane.writer.buffered_bytes() > LARGE_BYTES);
         lanes.sort_by_key(|(_, lane)| (group(lane), lane.due_since()));
 
         for lanes in lanes.chunk_by_mut(|(_, one), (_, other)| group(one) == group(other)) {
@@ -93,10 +93,10 @@ impl Round<'_> {
         let (services, attempted) = (self.services, Instant::now());
         let result = lane.commit(services, self.assignment);
         if !self.keeps_metadata {
-            lane.table.release_metadata();
+            lane.writer.release_metadata();
         }
 
-        let (name, mut outcome) = (lane.name(key), outcome.lock());
+        let (name, mut outcome) = (lane.writer.name(key), outcome.lock());
         match result {
             Ok(has_committed) => outcome.snapshots += u64::from(has_committed),
             Err(Failure::Rewind(offsets)) => {

@@ -1,35 +1,33 @@
 //! The task: routes records to tables, decides when to commit, and reports which group offsets are safe (invariant 7).
 
 mod calls;
+mod feed;
 
 pub(crate) use calls::IcebergTask;
 
 use crate::{
     assignment::{AFTER_DELETE, Assignment, Owned, Previous, Slot},
-    config::{Mode, Routing},
+    config::Routing,
     error::{self, Failure, restart},
     event::{Action, Event},
     gone_tables,
-    lane::{self, Lane},
+    lane::{self, Lane, Lanes},
     moments::{Moments, Occasion},
-    replay,
     round::{Rewind, Round, TABLES_AT_A_TIME},
-    route::Router,
     schedule::Schedule,
-    table::{Maintainer, Services, TableSink, detached},
+    table::{Maintainer, Services, Writer, detached, seek_unapplied},
     upkeep::Upkeep,
-    written_tables,
 };
+use feed::Feed;
 use levada_connector_api::{
     Committed, ConnectorError, Diagnostic, Done, ErrorKind, Gauge, ItemProgress, Progress, Result, TopicPartition,
     block::RecordRef,
 };
 use levada_connector_support::problems::Problems;
 use levada_iceberg::parallel;
-use levada_table_format::calls::{EndpointFault, StopReporter, StoppedTable, TableId};
+use levada_table_format::calls::{EndpointFault, StopReporter, StoppedTable};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::Bound,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -45,12 +43,6 @@ const MAINTENANCE_WAIT: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Within a partition, the clock is read only after this many rows, and for announcements.
 const RECORDS_PER_CLOCK_READ: usize = 64;
-
-/// The range of [`Running::tables`] that a topic may feed.
-fn keys_of<'a>(services: &Services, topic: &'a str) -> (Bound<&'a str>, Bound<&'a str>) {
-    let bound = if services.settings.keys.mode().has_preset() { Bound::Included(topic) } else { Bound::Unbounded };
-    (bound, bound)
-}
 
 /// Notes what a record of a change log shows about its source table. Its table rejects an invalid announcement.
 #[inline]
@@ -71,9 +63,8 @@ struct Running {
     maintainer: Maintainer,
     problems: Arc<Problems>,
     assignment: Assignment,
-    router: Router,
-    /// By table name, or by topic with a preset.
-    tables: BTreeMap<Arc<str>, Lane>,
+    feed: Feed,
+    tables: Lanes,
     schedule: Schedule,
     moments: Moments,
     upkeep: Upkeep,
@@ -88,30 +79,15 @@ struct Running {
 impl Running {
     /// The tables that a topic may feed.
     fn lanes_of(&mut self, topic: &str) -> impl Iterator<Item = &mut Lane> + use<'_> {
-        self.tables.range_mut::<str, _>(keys_of(&self.services, topic)).map(|(_, lane)| lane)
+        self.tables.range_mut::<str, _>(self.feed.keys_of(topic)).map(|(_, lane)| lane)
     }
 
     fn add(&mut self, added: &Committed) -> Slot {
         self.forget(&added.partition);
-        self.lanes_of(&added.partition.topic).for_each(|lane| lane.table.mark_stale());
+        self.lanes_of(&added.partition.topic).for_each(|lane| lane.writer.mark_stale());
         let slot = self.assignment.add(added, self.services.context.topic_id(&added.partition.topic));
-        if let Some(owned) = self.assignment.get(slot).filter(|_| self.services.settings.keys.mode() == Mode::Mirror) {
-            // The topic's previous owner may have created or renamed its table. The runtime commits an offset before that.
-            if added.offset.is_some() {
-                self.services.directory.lock().outdate(&added.partition.topic);
-            }
-            let topic = Arc::clone(&added.partition.topic);
-            self.tables.entry(topic).or_insert_with(|| Lane::mirroring(owned, &self.services));
-        }
-
-        // The history of an idle table may have been dropped or restored, or be in another warehouse. It may also have
-        // the records that have expired before this sink began, or lack those that a user has made it skip.
-        let topic = &added.partition.topic;
-        if self.services.settings.knows_histories
-            && self.assignment.get(slot).is_some_and(|owned| owned.is_trimmed || owned.start.is_some())
-            && let Ok(table) = TableSink::history(topic, topic, &self.services)
-        {
-            self.tables.entry(Arc::clone(topic)).or_insert_with(|| Lane::new(table)).needs_check = true;
+        if let Some(owned) = self.assignment.get(slot) {
+            self.feed.assign(&mut self.tables, owned, &self.services);
         }
         slot
     }
@@ -119,12 +95,7 @@ impl Running {
     fn forget(&mut self, partition: &TopicPartition) {
         let Some(slot) = self.assignment.remove(partition) else { return };
         self.lanes_of(&partition.topic).for_each(|lane| lane.forget(slot));
-        if self.services.settings.keys.mode() == Mode::Mirror
-            && self.assignment.of_topic(Some(&partition.topic)).is_empty()
-            && let Some(lane) = self.tables.remove(&partition.topic)
-        {
-            lane.table.retire(&self.services);
-        }
+        self.feed.revoke(&mut self.tables, &partition.topic, &self.services, &self.assignment);
         self.offered.clear();
         if let Some(rewind) = &mut self.rewind {
             rewind.offsets.retain(|(other, _)| *other != slot);
@@ -138,16 +109,15 @@ impl Running {
         self.drop_moved_tables();
         self.report_stops()?;
         self.continue_histories(&slots)?;
-        replay::seek_unapplied(&slots, &self.services, &mut self.assignment)?;
+        seek_unapplied(&slots, &self.services, &mut self.assignment)?;
 
-        if self.services.settings.keys.dynamic || self.services.settings.keys.mode() == Mode::Mirror || slots.is_empty()
-        {
+        if !self.feed.is_fixed(&self.services) || slots.is_empty() {
             return Ok(());
         }
         let mut seeks = BTreeMap::<Slot, i64>::new();
         let has_several = self.has_several_tables();
         for (name, lane) in &mut self.tables {
-            match lane.table.load(&self.services, &self.assignment) {
+            match lane.writer.load(&self.services, &self.assignment) {
                 Ok(()) => {}
                 Err(Failure::Rewind(offsets)) => {
                     self.services
@@ -167,7 +137,7 @@ impl Running {
         for slot in slots {
             let Some(owned) = self.assignment.get_mut(slot) else { continue };
             // If the group has lost its offset, the tables' offsets take precedence over `auto.offset.reset`.
-            let stored = || self.tables.values().map(|lane| lane.table.committed_offset(slot)).min().flatten();
+            let stored = || self.tables.values().map(|lane| lane.writer.committed_offset(slot)).min().flatten();
             let offset = seeks.get(&slot).copied().or_else(|| stored().filter(|_| owned.group.is_none() && !is_routed));
             if let Some(offset) = offset {
                 self.services.context.seek(&owned.partition, offset)?;
@@ -180,12 +150,12 @@ impl Running {
     /// Leaves the maintenance and the reports of a table to the task that has its topic now. This waits for the next
     /// assignment, so that a table which returns keeps its key index.
     fn drop_moved_tables(&mut self) {
-        if !self.services.settings.keys.mode().is_change_log() {
+        if !self.feed.is_logged() {
             return;
         }
 
         let moved = self.tables.extract_if(.., |topic, _| self.assignment.of_topic(Some(topic)).is_empty());
-        let idents: BTreeSet<_> = moved.map(|(_, lane)| lane.table.ident.clone()).collect();
+        let idents: BTreeSet<_> = moved.map(|(_, lane)| lane.writer.ident().clone()).collect();
         if !idents.is_empty() {
             self.maintainer.forget(&idents);
             self.report_status();
@@ -200,13 +170,13 @@ impl Running {
             let Some(lane) = self.tables.get_mut(&owned.partition.topic) else { continue };
 
             // The table is loaded again for its first record, which reports the error.
-            match lane.table.load(&self.services, &self.assignment) {
+            match lane.writer.load(&self.services, &self.assignment) {
                 Ok(()) => {}
                 Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => break,
                 Err(_) => continue,
             }
 
-            let offset = lane.table.history_end_offset(owned);
+            let offset = lane.writer.log_end_offset(owned);
             if let Some((offset, owned)) = offset.zip(self.assignment.get_mut(slot)) {
                 self.services.context.seek(&owned.partition, offset)?;
                 owned.start = Some(offset);
@@ -234,12 +204,12 @@ impl Running {
                 )));
             }
         }
-        if self.services.settings.keys.mode().is_change_log() && self.rewind.is_none() {
+        if self.feed.is_logged() && self.rewind.is_none() {
             self.open_histories(records);
         }
 
         // A preset creates and alters its tables here, which can take long with many of them.
-        let mut reported_at = self.services.settings.keys.mode().has_preset().then(Instant::now);
+        let mut reported_at = self.feed.is_by_topic().then(Instant::now);
         for (done, record) in records.iter().enumerate() {
             let begins_partition = done > 0 && !records[done - 1].shares_partition(*record);
             let reads_clock =
@@ -272,8 +242,7 @@ impl Running {
         let mut firsts = BTreeMap::new();
         for run in records.chunk_by(|one, other| one.shares_partition(*other)) {
             let topic = run[0].original_topic();
-            let is_closed =
-                |lane: &Lane| lane.table.is_closed(services) && lane.outage.is_none() && !lane.is_skipping();
+            let is_closed = |lane: &Lane| lane.writer.is_closed() && lane.outage.is_none() && !lane.is_skipping();
             if !self.tables.get(topic).is_none_or(is_closed) {
                 continue;
             }
@@ -291,9 +260,9 @@ impl Running {
 
         for (topic, first) in &firsts {
             if !self.tables.contains_key(*topic)
-                && let Ok(table) = TableSink::history(topic, first.topic(), services)
+                && let Ok(writer) = Writer::of_changes(topic, first.topic(), services)
             {
-                self.tables.insert(Arc::clone(topic), Lane::new(table));
+                self.tables.insert(Arc::clone(topic), Lane::new(writer));
             }
         }
 
@@ -303,7 +272,7 @@ impl Running {
         let _ = parallel::try_map(lanes.enumerate(), TABLES_AT_A_TIME, |(done, (lane, record))| {
             services.report_step("loading", done, total);
             let Ok(event) = Event::of(&record, &services.settings.keys) else { return Ok(()) };
-            match lane.table.open(&event, services, assignment) {
+            match lane.writer.open(&event, services, assignment) {
                 // While the catalog is unavailable, each remaining table would wait for its own timeout.
                 Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => Err(error),
                 _ => Ok(()),
@@ -342,7 +311,7 @@ impl Running {
             && matches!(&owned.previous, Previous::Delete(Some(key)) if *key == record.unpack().key);
         let may_repeat_delete = action == Some(Action::Tombstone) && owned.previous == Previous::Delete(None);
         if let Ok(event) = &event
-            && self.services.settings.keys.mode().is_change_log()
+            && self.feed.is_logged()
         {
             note_source_table(owned, event, is_replay);
         }
@@ -370,12 +339,8 @@ impl Running {
     /// read again goes only to the tables that have missed it.
     fn distribute(&mut self, event: &Event<'_>, slot: Slot, is_replay: bool) -> Result<Option<ConnectorError>> {
         let (services, has_several) = (&*self.services, self.has_several_tables());
-        let names = if services.settings.keys.mode().has_preset() {
-            Ok(std::slice::from_ref(event.record.original_topic()))
-        } else {
-            self.router.route(&services.settings.routing, event)
-        };
-        let names = match names {
+        let is_logged = self.feed.is_logged();
+        let names = match self.feed.route(event, services) {
             Ok(names) => names,
             Err(reason) => return Ok((!is_replay).then(|| ConnectorError::data(reason.to_string()))),
         };
@@ -383,25 +348,20 @@ impl Running {
         for name in names {
             let mut lane = self.tables.get_mut(name);
             if lane.is_none() && !is_replay {
-                let is_change_log = services.settings.keys.mode().is_change_log();
-                if !is_change_log && self.tables.len().is_multiple_of(MAX_MISSING_TABLES) {
+                if !is_logged && self.tables.len().is_multiple_of(MAX_MISSING_TABLES) {
                     self.tables.retain(|_, lane| {
-                        lane.table.exists() || lane.uncommitted().next().is_some() || lane.is_replaying()
+                        lane.writer.exists() || lane.uncommitted().next().is_some() || lane.is_replaying()
                     });
                 }
-                let table = if is_change_log {
-                    TableSink::history(name, event.record.topic(), services)
+                let writer = if is_logged {
+                    feed::writer_of_changes(event, self.assignment.get(slot), services)
                 } else {
-                    TableSink::new(name, services)
+                    Writer::plain(name, services).map_err(Failure::Record)
                 };
-                match table {
-                    Ok(table) if event.action == Action::Announce && !services.settings.knows_histories => {
-                        let Some(owned) = self.assignment.get(slot) else { continue };
-                        let table = written_tables::of_end_marker(table, owned, services)?;
-                        self.tables.insert(Arc::clone(name), Lane::of_end_marker(table));
-                    }
-                    Ok(table) => drop(self.tables.insert(Arc::clone(name), Lane::new(table))),
-                    Err(reason) => rejection = rejection.or_else(|| Some(Failure::Record(reason).of_table(name))),
+                match writer {
+                    Ok(writer) => drop(self.tables.insert(Arc::clone(name), Lane::new(writer))),
+                    Err(Failure::Task(error)) => return Err(error),
+                    Err(failure) => rejection = rejection.or_else(|| Some(failure.of_table(name))),
                 }
                 lane = self.tables.get_mut(name);
             }
@@ -411,7 +371,7 @@ impl Running {
                 continue;
             }
             let Err(failure) = lane.accept(event, slot, services, &self.assignment) else { continue };
-            let table = lane.name(name);
+            let table = lane.writer.name(name);
             match failure {
                 Failure::Record(_) => rejection = rejection.or_else(|| Some(failure.of_table(table))),
                 Failure::Rewind(offsets) => {
@@ -436,15 +396,13 @@ impl Running {
 
     /// Whether anything is gained if the task continues without one of its tables.
     fn has_several_tables(&self) -> bool {
-        self.tables.len() > 1
-            || self.services.settings.keys.dynamic
-            || self.services.settings.keys.mode() == Mode::Mirror
+        self.tables.len() > 1 || !self.feed.is_fixed(&self.services)
     }
 
     /// Fails the task if every table has an error that a retry is unlikely to fix. A task with histories continues,
     /// because the topics of its other tables may not exist yet.
     fn check_stopped(&self) -> Result<()> {
-        if self.services.settings.keys.mode().is_change_log() {
+        if self.feed.is_logged() {
             return Ok(());
         }
 
@@ -463,12 +421,12 @@ impl Running {
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.tables.values().map(|lane| lane.table.buffered_bytes()).sum()
+        self.tables.values().map(|lane| lane.writer.buffered_bytes()).sum()
     }
 
     /// Whether a table that is not failing has buffered records.
     fn has_committable(&self) -> bool {
-        self.tables.values().any(|lane| lane.outage.is_none() && lane.table.buffered_records() > 0)
+        self.tables.values().any(|lane| lane.outage.is_none() && lane.writer.buffered_records() > 0)
     }
 
     /// Commits the working tables if there is an `occasion`, and then retries the failing tables whose backoff has passed.
@@ -482,10 +440,10 @@ impl Running {
             .is_some_and(|occasion| self.moments.begin(occasion, &mut self.tables, &self.services, &self.assignment));
         let keeps_metadata = self.tables.len() <= MAX_CACHED_TABLES;
         let is_wanted = |lane: &Lane| {
-            lane.is_retry_due(started) || (lane.outage.is_none() && is_due && lane.table.eligible_records() > 0)
+            lane.is_retry_due(started) || (lane.outage.is_none() && is_due && lane.writer.eligible_records() > 0)
         };
         let lanes: Vec<_> = self.tables.iter_mut().filter(|(_, lane)| is_wanted(lane)).collect();
-        let is_small = lanes.iter().map(|(_, lane)| lane.table.buffered_records()).sum::<usize>() < SMALL_ROUND;
+        let is_small = lanes.iter().map(|(_, lane)| lane.writer.buffered_records()).sum::<usize>() < SMALL_ROUND;
         let waits = is_small && self.maintainer.is_idle();
 
         let outcome = Round { services: &self.services, assignment: &self.assignment, keeps_metadata }.run(lanes);
@@ -532,7 +490,7 @@ impl Running {
     /// Queues the steps of maintenance that are due.
     fn maintain_tables(&mut self) {
         if !self.services.context.cancelled() {
-            self.tables.values_mut().for_each(|lane| lane.table.maintain(&mut self.maintainer, &self.assignment));
+            self.tables.values_mut().for_each(|lane| lane.writer.maintain(&mut self.maintainer, &self.assignment));
         }
     }
 
@@ -552,10 +510,9 @@ impl Running {
 
     /// Passes the failing tables to the worker, which reports them and decides when each is retried.
     fn report_stops(&mut self) -> Result<()> {
-        let id = if self.services.settings.keys.mode().has_preset() { TableId::Topic } else { TableId::Name };
         let listed = |(key, lane): (&Arc<str>, &mut Lane)| {
             let failure = lane.outage.as_mut()?.unreported.take();
-            Some(StoppedTable { table: id(key.to_string()), failure })
+            Some(StoppedTable { table: self.feed.table_id(key), failure })
         };
         let stopped = self.tables.iter_mut().filter_map(listed).collect();
         let retries = self.stop_reporter.report(&*self.services.context, stopped, self.tables.len())?;
@@ -575,7 +532,7 @@ impl Running {
             }
         }
 
-        if self.services.settings.keys.mode().has_preset() {
+        if self.feed.is_by_topic() {
             lane::check_after_outage(&mut self.tables, &self.assignment);
         }
         self.report_stops()?;
@@ -618,23 +575,23 @@ impl Running {
             let safe = owned.first_buffered.map_or(consumed, |first| first.min(consumed));
 
             // A refill can end without a record.
-            let is_published = |lane: &Lane| lane.table.exists() && !lane.table.is_staging();
+            let is_published = |lane: &Lane| lane.writer.exists() && !lane.writer.is_staging();
             let names_ended_refill =
                 owned.refill.is_some() && self.tables.get(&partition.topic).is_some_and(is_published);
 
             // So can the wait for a table's announced columns.
             let words = owned.announced.words(safe);
             if let Some(lane) = self.tables.get(&partition.topic) {
-                lane.table.note_announced(&mut owned.announced);
+                lane.writer.note_announced(&mut owned.announced);
             }
 
             if owned.group != Some(safe) || names_ended_refill || words != owned.announced.words(safe) {
-                let lanes = self.tables.range::<str, _>(keys_of(&self.services, &partition.topic));
+                let lanes = self.tables.range::<str, _>(self.feed.keys_of(&partition.topic));
                 let mut loaded = Vec::new();
                 for (_, lane) in lanes {
-                    let Some(offset) = lane.table.table_offset(slot) else { continue };
+                    let Some(offset) = lane.writer.table_offset(slot) else { continue };
                     owned.table_offsets.extend([offset]);
-                    loaded.push(&lane.table);
+                    loaded.push(&lane.writer);
                 }
 
                 // A table that has not been loaded is as the last commit has described it.
@@ -658,8 +615,8 @@ impl Running {
         let total = self.tables.len();
         for (done, lane) in self.tables.values_mut().enumerate() {
             self.services.report_step("loading", done, total);
-            lane.table.mark_stale();
-            match lane.table.load(&self.services, &self.assignment) {
+            lane.writer.mark_stale();
+            match lane.writer.load(&self.services, &self.assignment) {
                 Err(Failure::Rewind(more)) => offsets.extend(more),
                 Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => break,
                 _ => {}
@@ -713,28 +670,27 @@ impl Running {
     }
 
     fn report_status(&self) {
-        let tables = || self.tables.iter().map(|(name, lane)| (name, &lane.table));
+        let tables = || self.tables.iter().map(|(name, lane)| (name, &lane.writer));
         let failed = self.maintainer.failures().into_iter().map(|error| {
             let text = format!("compaction or snapshot expiry failed, and is tried again later: {error}");
             EndpointFault::Maintenance.mark(Diagnostic::note(text))
         });
         let unerased = self.maintainer.failed_erasures();
         let notes = tables().flat_map(|(_, table)| table.notes()).chain(self.maintainer.unreadable());
-        let notes = notes.chain(self.tables.values().filter_map(|lane| lane.lost_past.clone()));
         self.problems.set(
             "tables",
             notes.chain(failed).chain(unerased).chain(self.upkeep.notes(&self.services.settings)).collect(),
         );
         let item = |(name, lane): (&Arc<str>, &Lane)| {
-            let table = &lane.table;
-            let (done, buffered) = (table.committed_records, table.buffered_records() as u64);
+            let table = &lane.writer;
+            let (done, buffered) = (table.committed_records(), table.buffered_records() as u64);
             ItemProgress {
-                name: lane.name(name).into_owned(),
+                name: lane.writer.name(name).into_owned(),
                 rows: Done { done, total: Some(done + buffered) },
                 finished: buffered == 0,
             }
         };
-        let items: Vec<_> = self.tables.iter().filter(|(_, lane)| lane.table.exists()).map(item).collect();
+        let items: Vec<_> = self.tables.iter().filter(|(_, lane)| lane.writer.exists()).map(item).collect();
         let gauges = [
             ("iceberg_buffered_records", tables().map(|(_, table)| table.buffered_records()).sum::<usize>() as u64),
             ("iceberg_buffered_bytes", self.buffered_bytes() as u64),

@@ -9,7 +9,7 @@ use crate::{
     gone_tables::Renames,
     kinds::ERASURE_OVERDUE,
     lane::Lanes,
-    table::{Maintainer, Services, TableSink},
+    table::{Maintainer, Services, Writer},
     written_tables,
 };
 use levada_connector_api::Diagnostic;
@@ -31,7 +31,7 @@ const REMOVAL_RETRY: Duration = Duration::from_secs(30);
 pub(crate) struct Upkeep {
     /// The current tables of the topics that have no lane, because only a record shows their names after a user's
     /// transforms. They take no records.
-    idle: BTreeMap<Arc<str>, Vec<TableSink>>,
+    idle: BTreeMap<Arc<str>, Vec<Writer>>,
     /// With the time of the last attempt.
     failed_search: Option<(Instant, FailedErasure)>,
     /// The tables whose outdated rows could not be removed, each with the time of that attempt.
@@ -63,7 +63,7 @@ impl Upkeep {
 
         let Some(limit) = services.settings.erasure_limit() else { return };
         let idle = self.idle.iter().flat_map(|(topic, tables)| tables.iter().map(move |table| (&**topic, table)));
-        let tables = lanes.iter().map(|(topic, lane)| (&**topic, &lane.table)).chain(idle);
+        let tables = lanes.iter().map(|(topic, lane)| (&**topic, &lane.writer)).chain(idle);
         for (_, table) in tables.clone() {
             table.erase_within(limit, maintainer);
         }
@@ -76,13 +76,13 @@ impl Upkeep {
             // The record that has opened the refill may not have reported its gap yet.
             let is_writing =
                 || lane.outage.is_none() && !lane.is_skipping() && !assignment.of_topic(Some(topic)).is_empty();
-            if !lane.table.is_staging() || !is_writing() || !lane.table.awaits_truncation_in_vain(services) {
+            if !lane.writer.is_staging() || !is_writing() || !lane.writer.awaits_truncation_in_vain(services) {
                 continue;
             }
 
             let started = Instant::now();
-            if let Err(failure) = lane.table.publish_early(services, assignment) {
-                lane.fail(failure.of_table(&lane.table.ident), started, services);
+            if let Err(failure) = lane.writer.publish_early(services, assignment) {
+                lane.fail(failure.of_table(lane.writer.ident()), started, services);
             }
         }
     }
@@ -117,11 +117,14 @@ impl Upkeep {
         let idle = self.idle.iter_mut().flat_map(|(topic, tables)| tables.iter_mut().map(move |it| (topic, it, true)));
         let of_lanes = lanes.iter_mut().map(|(topic, lane)| {
             let takes_records = lane.outage.is_none() && !lane.is_skipping();
-            (topic, &mut lane.table, takes_records)
+            (topic, &mut lane.writer, takes_records)
         });
 
         for (topic, table, takes_records) in of_lanes.chain(idle) {
-            let retired_slot = self.renames.slot_to_empty(topic, table, assignment).filter(|_| takes_records);
+            let retired_slot = table
+                .current()
+                .filter(|_| takes_records)
+                .and_then(|table| self.renames.slot_to_empty(topic, table, assignment));
 
             // A lane outlives its partition, and then belongs to another task.
             let delays_erasure = settings.erasure_limit().is_some_and(|limit| table.delays_erasure(limit))
@@ -130,20 +133,20 @@ impl Upkeep {
                 continue;
             }
 
-            let earlier = earlier_failures.remove(&table.ident);
+            let earlier = earlier_failures.remove(table.ident());
             let is_late = started.elapsed() > settings.keys.commit_timeout || services.context.cancelled();
             if is_late || earlier.as_ref().is_some_and(|(at, _)| at.elapsed() < REMOVAL_RETRY) {
-                self.failed_removals.extend(earlier.map(|failed| (table.ident.clone(), failed)));
+                self.failed_removals.extend(earlier.map(|failed| (table.ident().clone(), failed)));
                 continue;
             }
 
-            let outcome = match retired_slot {
-                Some(slot) => table.retire_rows(slot, services, assignment),
+            let outcome = match retired_slot.zip(table.current_mut()) {
+                Some((slot, current)) => current.retire_rows(slot, services, assignment),
                 None => table.publish_early(services, assignment),
             };
             if let Err(failure) = outcome {
-                let report = unremoved(&failure.of_table(&table.ident).message, settings);
-                self.failed_removals.insert(table.ident.clone(), (Instant::now(), report));
+                let report = unremoved(&failure.of_table(table.ident()).message, settings);
+                self.failed_removals.insert(table.ident().clone(), (Instant::now(), report));
             }
         }
     }
@@ -176,11 +179,11 @@ impl Upkeep {
         for owned in wanted {
             let topic = &owned.partition.topic;
             let idents = owned.table_offsets.keys().filter_map(|fingerprint| listed.get(fingerprint));
-            let mut tables: Vec<_> = idents.map(|ident| TableSink::of_topic(topic, ident.clone(), services)).collect();
+            let mut tables: Vec<_> = idents.map(|ident| Writer::of_topic(topic, ident.clone(), services)).collect();
 
             match tables.iter_mut().try_for_each(|table| table.load(services, assignment)) {
                 Ok(()) => {
-                    tables.iter_mut().for_each(TableSink::release_metadata);
+                    tables.iter_mut().for_each(Writer::release_metadata);
                     self.idle.insert(Arc::clone(topic), tables);
                 }
                 Err(failure) => outcome = Err(failure),
@@ -195,14 +198,16 @@ fn follow_sources(lanes: &mut Lanes, services: &Services, assignment: &Assignmen
     let started = Instant::now();
     let mut budget_bytes = LOADED_KEYS_BYTES;
     for (topic, lane) in lanes {
+        let Some(table) = lane.writer.current_mut() else { continue };
+
         // A lane outlives its partition, and then belongs to another task.
         let is_writing = lane.outage.is_none() && !assignment.of_topic(Some(topic)).is_empty();
         if is_writing && started.elapsed() <= keys.commit_timeout && !services.context.cancelled() {
-            lane.table.drop_former_columns(services, assignment);
+            table.drop_former_columns(services, assignment);
         }
 
-        lane.table.report_loss();
-        lane.table.limit_loaded_keys(&mut budget_bytes, started);
+        table.report_loss();
+        table.limit_loaded_keys(&mut budget_bytes, started);
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::{
     assignment::Owned,
-    table::{Services, TableSink, fingerprint},
+    table::{Services, Writer, fingerprint},
 };
 use levada_iceberg::catalog::{CatalogError, TableIdent};
 use std::collections::BTreeMap;
@@ -14,11 +14,11 @@ pub(crate) fn list(services: &Services) -> Result<BTreeMap<u32, TableIdent>, Cat
     Ok(idents.into_iter().map(|ident| (fingerprint_of(&ident, services), ident)).collect())
 }
 
-/// The table that a partition's end marker concerns. A transform that routes by a value leaves the marker's topic as it
+/// The table that a partition's end marker or announcement concerns. A transform that routes by a value leaves the marker's topic as it
 /// is, so the table that is `named` after that topic counts only unless another one is known to have the last records.
-pub(crate) fn of_end_marker(named: TableSink, owned: &Owned, services: &Services) -> Result<TableSink, CatalogError> {
+pub(crate) fn of_end_marker(named: Writer, owned: &Owned, services: &Services) -> Result<Writer, CatalogError> {
     let last = owned.table_offsets.iter().max_by_key(|(_, offset)| **offset).map(|(fingerprint, _)| *fingerprint);
-    let Some(last) = last.filter(|last| *last != fingerprint_of(&named.ident, services)) else { return Ok(named) };
+    let Some(last) = last.filter(|last| *last != fingerprint_of(named.ident(), services)) else { return Ok(named) };
 
     let written = match list(services) {
         Ok(mut listed) => listed.remove(&last),
@@ -26,7 +26,7 @@ pub(crate) fn of_end_marker(named: TableSink, owned: &Owned, services: &Services
         // The other tables need no permission to list.
         Err(_) => None,
     };
-    Ok(written.map_or(named, |ident| TableSink::of_topic(&owned.partition.topic, ident, services)))
+    Ok(written.map_or(named, |ident| Writer::of_topic(&owned.partition.topic, ident, services)))
 }
 
 fn fingerprint_of(ident: &TableIdent, services: &Services) -> u32 {

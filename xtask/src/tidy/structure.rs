@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The crates below these directories may have no import cycle and no spread type. Elsewhere these are only notes, except for a
 /// cycle that includes a folder. Add a crate once it has no notes.
-const STRICT: [&str; 10] = [
+const STRICT: [&str; 11] = [
+    "connectors/iceberg",
     "connectors/mysql",
     "connectors/postgres",
     "connectors/shared/table-format",

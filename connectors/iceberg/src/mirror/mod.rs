@@ -1,4 +1,4 @@
-//! How a table follows its source with `preset=mirror` (ADR 17). `table::Mirror` carries these decisions out.
+//! How a table follows its source with `preset=mirror` (ADR 17). `table::mirror` carries these decisions out.
 //!
 //! A record has the `shape` of the source table at its time. A `layout` binds the source's columns to field ids, and is
 //! part of the `state` that the table stores. The `directory` finds the table of a topic by that state.

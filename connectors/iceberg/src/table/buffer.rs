@@ -81,6 +81,12 @@ impl Buffer {
         self.memory_bytes
     }
 
+    /// The number of operations before an offset. Those of one partition are in the order of their offsets.
+    pub(super) fn count_below(&self, end_offset: Option<i64>) -> usize {
+        let operations = &self.operations;
+        end_offset.map_or(operations.len(), |end| operations.partition_point(|operation| operation.offset < end))
+    }
+
     /// Adds an operation without a row.
     pub(super) fn push(&mut self, operation: Operation) {
         self.memory_bytes += OPERATION_BYTES + if operation.kind == Kind::Append { 0 } else { KEY_BYTES };

@@ -3,18 +3,14 @@
 use super::{
     Services,
     buffer::Kind,
-    history::Loss,
     moves::{self, Note},
-    now_ms,
     pending::Pending,
     plan::{self, Found, Plan, Rows, Source},
-    target::{Target, loaded},
+    target::{Link, Target, loaded},
     write::{OldValues, RowWriter, Written},
 };
 use crate::{
     assignment::Assignment,
-    config::Mode,
-    current,
     error::{Failure, restart},
     index::{Location, Lookup},
     offsets::history,
@@ -79,7 +75,7 @@ enum Outcome {
     Unknown(String),
 }
 
-impl Target {
+impl<L: Link> Target<L> {
     /// Commits the buffered operations, except those that are beyond a cut or wait for the other event of a key change.
     /// Returns whether this call created a snapshot.
     pub(super) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
@@ -184,8 +180,8 @@ impl Target {
                 "a truncate event has no order relative to the records that another topic partition has written";
             return Err(restart(reason.to_owned()).into());
         }
-        if plan.has_unmatched && self.history.is_some() {
-            self.unreported_loss = Some(Loss::UnmatchedRow);
+        if plan.has_unmatched {
+            self.link.note_unmatched();
         }
         self.reject_unresolved(&plan.unresolved, services)?;
         let (remove_all, departures) = (plan.truncates, std::mem::take(&mut plan.departures));
@@ -201,34 +197,18 @@ impl Target {
         // Flush the dead letter queue first, so that no offset is committed past a rejected record that is not yet
         // durable there.
         services.context.flush_reports()?;
-        let table = loaded(self.table.as_ref())?;
         let files = draft.data.iter().flat_map(Written::files).chain(draft.deletes.values().map(|(_, file)| file));
         let mut change = Change {
             added: files.cloned().collect(),
             remove_all,
             ..self.offsets_change(ready, remove_all, assignment)?
         };
-        if services.settings.keys.mode() == Mode::Current {
-            current::mark(&mut change.set_properties);
-        }
-
-        change.set_properties.extend(self.history.as_ref().and_then(|history| history.row_key.property()));
-
-        let overwrites = self.history.as_ref().is_some_and(|history| history.buffers_overwrite);
-        if let Some(refill) = self.refill.as_ref().filter(|_| overwrites) {
-            change.set_properties.extend([refill.outdating(now_ms()).property()]);
-        }
-
-        // A missing file fails every query of a history. From a truncation on, no current row depends on it.
-        let keeps_changes = services.settings.keys.mode() != Mode::Current;
-        if let Some(history) = self.history.as_mut().filter(|history| keeps_changes && history.buffers_truncation) {
-            change.removed = table.missing_files(&self.branch)?;
-            history.note_lost_files(&change.removed, &self.ident);
-        }
+        L::complete(self, &mut change)?;
 
         if !departures.is_empty() {
             change.summary.insert(moves::SUMMARY_KEY.to_owned(), Note::format(&self.notes(&departures, draft)));
         }
+        let table = loaded(self.table.as_ref())?;
         let time_ms = services.timeline.stamp(&table.metadata().snapshot_log);
         let staged = match table.stage(&self.branch, &change, time_ms) {
             Err(Error::Conflict(reason)) => return Ok(Outcome::Retry(reason)),
@@ -280,21 +260,11 @@ impl Target {
         Ok(is_keyed)
     }
 
-    /// [`Self::find_rows`], without the data files that a current table has lost. If those stopped it, it could not
-    /// reach the truncation that replaces them.
+    /// [`Self::find_rows`], without the lost data files if the mode can do without them.
     fn find_readable_rows(&mut self, services: &Services) -> Result<(usize, Found), Failure> {
         let outcome = self.find_rows(services);
         let is_permanent = matches!(&outcome, Err(Failure::Task(error)) if error.kind == ErrorKind::Fatal);
-        if !is_permanent || services.settings.keys.mode() != Mode::Current {
-            return outcome;
-        }
-
-        let missing = loaded(self.table.as_ref())?.missing_files(&self.branch)?;
-        let Some(new) = missing.iter().find(|file| !self.missing_files.contains(&file.path)) else { return outcome };
-
-        self.unreported_loss = Some(Loss::MissingFile(new.path.clone()));
-        self.missing_files = missing.into_iter().map(|file| file.path).collect();
-        self.find_rows(services)
+        if is_permanent && L::skip_lost_files(self)? { self.find_rows(services) } else { outcome }
     }
 
     /// Moves the operations that can be committed to the front. Returns their number, and the rows that they need.
@@ -305,7 +275,7 @@ impl Target {
         }
         let table = loaded(self.table.as_ref())?;
         let mut live = table.live_files(&self.branch)?;
-        live.data.retain(|live| !self.missing_files.contains(&live.file.path));
+        live.data.retain(|live| !self.link.skips_file(&live.file.path));
         self.index.retain(&live)?;
         let (mut found, departing) = (Found::default(), moves::departing(self.eligible()));
         let awaited = self.eligible().iter().filter_map(moves::awaited);
@@ -380,8 +350,7 @@ impl Target {
                 record.original_topic(),
                 record.partition
             ));
-            // A mirror's source sends such an update while a resynchronization has yet to bring the row.
-            if self.mirror.is_some() {
+            if L::AWAITS_ROWS {
                 services.context.warn(&format!("table {}: {}", self.ident, error.message));
                 self.incomplete_column.get_or_init(|| names);
             } else {
@@ -451,14 +420,13 @@ impl Target {
     /// The stored offsets, advanced past the first `ready` operations.
     fn offsets_change(&self, ready: usize, truncates: bool, assignment: &Assignment) -> Result<Change, Failure> {
         let mut offsets = self.offsets.clone();
-        offsets.was_truncated |= truncates && self.only_topic().is_none();
+        offsets.was_truncated |= truncates && self.link.topic().is_none();
         for run in self.buffer.operations[..ready].chunk_by(|a, b| a.slot == b.slot) {
             let (first, last) = (&run[0], &run[run.len() - 1]);
             let owned = assignment
                 .get(first.slot)
                 .ok_or_else(|| ConnectorError::fatal("a closed partition has buffered rows"))?;
-            offsets.numbering = self.history.as_ref().map(|history| history.numbering(last.offset, owned));
-            offsets.origin = self.history.as_ref().map(|history| history.origin.clone());
+            self.link.number(&mut offsets, last.offset, owned);
             offsets.advance(
                 &owned.partition,
                 owned.topic_id.as_deref(),

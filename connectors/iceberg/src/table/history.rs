@@ -1,291 +1,248 @@
-//! The state of a table with `preset=changes`: it numbers the changes, and notices when they do not give all rows. Pure.
-//!
-//! A query takes the change with the highest `__offset` for each key. So that number only grows, also after the topic was
-//! recreated or the offsets were reset.
+//! A history: a table with `preset=changes` that has a row for each change.
 
-use crate::{
-    assignment::{Assignment, Owned},
-    config::{Mode, Settings},
-    deleted_rows::KeyTracker,
-    error::Rejection,
-    event::Event,
-    kinds::HISTORY_FILES_LOST,
-    offsets::{self, Numbering, Offsets, Origin},
-    refill::Refill,
-    row::replacement::replaced_column,
-    staging::RESYNC_BRANCH,
-};
-use levada_connector_api::{
-    ConnectorError, Diagnostic, DiagnosticKind, Remedy,
-    block::ValueRef,
-    cluster::{ACCEPT_KEY, with_empty_start},
-};
-use levada_iceberg::{DataFile, Snapshot, TableMetadata, catalog::TableIdent};
-use std::{ops::Range, sync::Arc};
-use xxhash_rust::xxh3::xxh3_64;
-
-/// Why the changes of a table do not give its current rows.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum Loss {
-    #[error("it began after some of the source table's changes")]
-    LateStart {
-        /// Where the sink has begun, if the table was empty.
-        empty_start: Option<i64>,
+use super::{
+    Services,
+    change_log::{
+        self, LogLink, LogMode, LogSink, LogTarget, LogWriter, Loss,
+        alteration::{Alteration, alter},
+        refill,
     },
-    #[error("some changes had expired when this sink took it over")]
-    Expired,
-    #[error("the sink's offset was set to {0}, past changes that it had not written")]
-    Skipped(i64),
-    #[error("its topic was recreated, or its offsets were changed")]
-    Discontinuity,
-    #[error("the cluster was restored, so the source may send some changes again")]
-    Restore,
-    #[error("earlier rows have no value in the new column `{0}`")]
-    ReplacedColumn(String),
-    #[error("it has no key, and an update or a delete has matched none of its rows")]
-    UnmatchedRow,
-    #[error("its data file {0} does not exist")]
-    MissingFile(String),
-}
+    evolution::{self, Evolution, Evolving},
+    policy::Defaults,
+    replay,
+    target::loaded,
+};
+use crate::{
+    assignment::{Assignment, Owned, Slot},
+    config::{Settings, TableSettings},
+    deleted_rows::KeyTracker,
+    error::{Failure, Rejection},
+    event::{Action, Event},
+    kinds::HISTORY_FILES_LOST,
+    row::{replacement::replaced_column, schema},
+};
+use levada_connector_api::{Diagnostic, block::ValueRef};
+use levada_iceberg::{Change, DataFile, PartitionSpec, Schema, TableMetadata};
 
-impl Loss {
-    pub(super) fn gap(&self, topic: &str, table: &TableIdent) -> Diagnostic {
-        let text = format!("table {table} does not give all current rows, because {self}");
-        let report = Diagnostic::degraded(text).with_kind(DiagnosticKind::GAP).with_topic(topic);
-
-        // Both the check of an idle table and its next change find a skip.
-        let report = report.with_occurrence(match self {
-            Self::Skipped(offset) => format!("skipped to {offset}"),
-            _ => super::now_ms().to_string(),
-        });
-        match self {
-            Self::LateStart { empty_start: Some(offset) } => with_empty_start(report, *offset),
-            _ => report,
-        }
-    }
-}
-
-/// The link between a topic and its history.
-#[derive(Debug)]
-pub(super) struct History {
-    pub topic: Arc<str>,
-    pub origin: Origin,
-    /// What is added to the offsets of the buffered records.
-    pub base: i64,
-    /// Whether a buffered change is a truncation, so that no committed file has a current row.
-    pub buffers_truncation: bool,
-    /// Whether a buffered change deletes or overwrites values that an erasure has to remove.
-    pub buffers_overwrite: bool,
+/// What the task knows of a loaded history.
+pub(crate) struct History {
+    evolution: Evolution,
     /// The key is followed even without an erasure, so that a later one knows which changes have it.
-    pub row_key: KeyTracker,
-    /// The note about the missing files that a truncation has last removed.
-    pub lost_files: Option<Diagnostic>,
+    row_key: KeyTracker,
+    /// Whether a buffered change is a truncation, so that no committed file has a current row.
+    buffers_truncation: bool,
     /// Whether the last change was a truncation, so that no earlier row is current.
     is_truncated: bool,
     /// The index of the operation among the fields of the last change.
     operation_field: usize,
-    unreported: Option<Loss>,
-    /// Whether the table had no snapshot when it was loaded.
-    pub was_empty: bool,
+    /// The note about the missing files that a truncation has last removed.
+    lost_files: Option<Diagnostic>,
 }
 
-impl History {
-    pub(super) fn new(topic: Arc<str>, metadata: &TableMetadata, branch: &str, settings: &Settings) -> Self {
-        let origin = Origin { cluster: settings.cluster.id.clone(), recoveries: settings.cluster.recoveries };
+impl LogMode for History {
+    const MAINTENANCE: Defaults = Defaults::HISTORY;
+    const REPLACES_ROWS: bool = false;
 
-        // The task that has replaced a column may have ended before it could report that.
-        let replaced = match Refill::of_branch(metadata, branch).filter(Refill::has_earlier_rows) {
-            Some(refill) => replaced_since_last_write(metadata, RESYNC_BRANCH, refill.staging.schema_id),
-            None => replaced_since_last_write(metadata, branch, metadata.current_schema_id),
-        };
+    fn new(metadata: &TableMetadata) -> Self {
         Self {
-            topic,
-            origin,
-            base: 0,
-            buffers_truncation: false,
-            buffers_overwrite: false,
+            evolution: Evolution::default(),
             row_key: KeyTracker::new(metadata),
-            lost_files: None,
+            buffers_truncation: false,
             is_truncated: false,
             operation_field: 0,
-            unreported: replaced.map(Loss::ReplacedColumn),
-            was_empty: offsets::history(metadata, branch).next().is_none(),
+            lost_files: None,
         }
     }
 
-    /// Reads the offsets of the table's last writer, so that a sink continues there under any name. They are on the
-    /// `written` branch, which is not the `published` one during a refill.
-    pub(super) fn read_offsets(
-        &self,
-        metadata: &TableMetadata,
-        (published, written): (&str, &str),
-        connector: &str,
+    fn define(
+        event: &Event<'_>,
+        table: &TableSettings,
         settings: &Settings,
-        assignment: &Assignment,
-    ) -> Result<Offsets, ConnectorError> {
-        let own_key = offsets::key(connector, published);
-        let key = offsets::last_writer(metadata, published).unwrap_or(&own_key);
-        let mut offsets = Offsets::read_history(metadata, written, key)?;
-
-        if let Some(other) = offsets.origin.as_ref().filter(|stored| stored.cluster != self.origin.cluster) {
-            let takeover = offsets.takeovers.unwrap_or(0).saturating_add(1);
-            require_acceptance(&takeover_token(other, key, takeover, settings), connector, settings)?;
-            offsets.takeovers = Some(takeover);
-            offsets.clear();
-        }
-
-        let partitions = assignment.of_topic(Some(&self.topic));
-        if partitions.iter().any(|(_, owned)| offsets.is_of_former_topic(&self.topic, owned.topic_id.as_deref())) {
-            if !metadata.properties.contains_key(&own_key) {
-                return Err(ConnectorError::config(
-                    "another sink has written it from another topic of this name, which may be that of another \
-                     database; change iceberg.catalog.warehouse or iceberg.tables.name-template",
-                ));
-            }
-            offsets.clear();
-        }
-        Ok(offsets)
+    ) -> Result<(Schema, PartitionSpec), Failure> {
+        schema::create(event, &settings.keys, table)
     }
 
-    /// Begins a commit whose first record has `offset`. `skip` is the loss in its [skipped offsets](Self::skipped_offsets).
-    pub(super) fn begin(
-        &mut self,
-        stored: &Offsets,
-        owned: &Owned,
-        offset: i64,
-        skip: Option<Loss>,
-    ) -> Result<(), Rejection> {
-        if stored.has_other_than(&owned.partition) {
-            return Err(Rejection::new(
-                "it has the changes of another topic; give each topic its own table with ${topic} in \
-                 iceberg.tables.name-template",
-            ));
+    fn evolved(
+        stored: &Schema,
+        last_field_id: i32,
+        model: &Event<'_>,
+        settings: &Settings,
+    ) -> Result<Option<Schema>, Rejection> {
+        schema::evolve(stored, last_field_id, model.row, &settings.keys)
+    }
+
+    fn take(
+        table: &mut LogSink<Self>,
+        target: &mut LogTarget<Self>,
+        event: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let settings = &services.settings;
+        let effect = evolution::map(table, target, event, services, assignment)?;
+
+        let operation = event.row.member_at(&settings.added.operation, &mut target.link.mode.operation_field);
+        let operation = operation.map(|operation| operation.value);
+        let is_truncation = matches!(operation, Some(ValueRef::String("t")));
+        change_log::number(table, target, (event, is_truncation), assignment.get(slot), services)?;
+
+        let LogLink { mode: history, base, buffers_overwrite, .. } = &mut target.link;
+        history.is_truncated = is_truncation;
+        history.buffers_truncation =
+            is_truncation || (history.buffers_truncation && !target.buffer.operations.is_empty());
+        if !is_truncation {
+            history.row_key.note(event, base.saturating_add(event.record.offset()), settings);
+        }
+        if settings.keys.erases_changes() {
+            *buffers_overwrite |= matches!(operation, Some(ValueRef::String("d")));
         }
 
-        let Numbering { base, end, .. } = stored.numbering.unwrap_or_default();
-        self.base = base.max(end.saturating_sub(offset));
-        self.buffers_truncation = false;
-        self.buffers_overwrite = false;
+        table.push(target, effect, event, slot, &settings.keys, assignment)
+    }
 
-        let is_first = stored.get(&owned.partition).is_none();
-        if self.base > base || (is_first && end > 0) {
-            self.unreported = Some(Loss::Discontinuity);
-        } else if stored.origin.as_ref().is_some_and(|origin| *origin != self.origin) {
-            self.unreported = Some(Loss::Restore);
-        } else if is_first && offset > 0 && owned.may_lack_start() {
-            self.unreported = Some(Loss::LateStart { empty_start: self.was_empty.then(|| owned.begins_at(offset)) });
-        } else if skip.is_some() {
-            self.unreported = skip;
-        } else if self.read_end_offset(stored, owned).is_some_and(|end| owned.late_start() > Some(end)) {
-            self.unreported = Some(Loss::Expired);
+    fn complete(target: &mut LogTarget<Self>, change: &mut Change) -> Result<(), Failure> {
+        change.set_properties.extend(target.link.mode.row_key.property());
+
+        if target.link.mode.buffers_truncation {
+            change.removed = loaded(target.table.as_ref())?.missing_files(&target.branch)?;
+            note_lost_files(target, &change.removed);
         }
         Ok(())
     }
 
-    /// The offset up to which the table has all records of the topic. `None` if a restore may have reused offsets.
-    pub(super) fn read_end_offset(&self, stored: &Offsets, owned: &Owned) -> Option<i64> {
-        if stored.origin.as_ref() != Some(&self.origin) {
-            return None;
+    fn complete_refill(target: &mut LogTarget<Self>, change: &mut Change) -> Result<(), Failure> {
+        change.removed = loaded(target.table.as_ref())?.missing_files(&target.published_branch)?;
+        note_lost_files(target, &change.removed);
+        Ok(())
+    }
+}
+
+impl Evolving for LogLink<History> {
+    fn evolution(&mut self) -> &mut Evolution {
+        &mut self.mode.evolution
+    }
+
+    fn evolve(
+        table: &mut LogSink<History>,
+        target: &mut LogTarget<History>,
+        planned: &Schema,
+        event: &Event<'_>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        if let Some(column) = replaced_column(target.mapper.schema(), planned) {
+            if !target.link.mode.is_truncated {
+                target.link.unreported = Some(Loss::ReplacedColumn(column));
+            }
+            target.link.mode.evolution.checked_schemas.clear();
+
+            // If the buffered rows were read again after a crash, they would bring the old type back.
+            table.flush(target, services, assignment)?;
+            if target.link.unreported.is_some() {
+                refill::anticipate(target, event.record.offset(), services, assignment)?;
+            }
         }
 
-        // A user may have changed the offset since the last commit.
-        let next = stored.get(&owned.partition)?.next;
-        let numbering = stored.numbering.filter(|numbering| numbering.base.saturating_add(next) == numbering.end);
-        Some(next.saturating_add(numbering.map_or(0, |numbering| numbering.trailing)))
-    }
-
-    /// The offsets past which a user has moved the sink. Only the numbering still says where the table's changes end.
-    pub(super) fn skipped_offsets(&self, stored: &Offsets, owned: &Owned) -> Option<Range<i64>> {
-        let start = owned.start.filter(|_| owned.table_offsets.is_empty())?;
-        if stored.origin.as_ref() != Some(&self.origin) || stored.get(&owned.partition).is_none() {
-            return None;
+        // Readers keep the columns of their rows.
+        if target.is_staging() {
+            return alter(target, services, assignment, |target| {
+                let last_id = loaded(target.table.as_ref())?.metadata().last_column_id;
+                let keys = &services.settings.keys;
+                Ok(evolution::needed(target.mapper.schema(), last_id, event, &table.settings, keys)?
+                    .map(Alteration::new))
+            });
         }
 
-        let Numbering { base, end, trailing } = stored.numbering?;
-        let written = end.saturating_sub(base).saturating_add(trailing);
-        Some(written..start)
+        // A history must not lose changes to `errors.tolerance` because of its partitions.
+        evolution::set_schema(target, (event, &table.settings), Failure::unfollowed, services, assignment)
+    }
+}
+
+/// Reports the missing files that a commit removes. Each fails every query of a history, and from a truncation on, no
+/// current row depends on it.
+fn note_lost_files(target: &mut LogTarget<History>, files: &[DataFile]) {
+    let Some(DataFile { path, .. }) = files.first() else { return };
+
+    let count: u64 = files.iter().map(|file| file.record_count).sum();
+    let text = format!("table {} has lost {count} of its earlier changes with files such as {path}", target.ident);
+    let report = Diagnostic::note(text).with_kind(HISTORY_FILES_LOST).with_topic(&*target.link.topic);
+    target.link.mode.lost_files = Some(report.with_occurrence(path.clone()));
+}
+
+/// Takes the records of a history's topic.
+pub(crate) struct HistoryWriter {
+    pub log: LogWriter<History>,
+    /// Whether the table has been checked for the changes that the sink has written before.
+    is_past_checked: bool,
+    /// The report of a table that could not get all of them back.
+    lost_past: Option<Box<Diagnostic>>,
+}
+
+impl HistoryWriter {
+    pub(super) fn new(log: LogWriter<History>) -> Self {
+        Self { log, is_past_checked: false, lost_past: None }
     }
 
-    /// The numbering after a commit that ends with the record at `last_offset`.
-    pub(super) fn numbering(&self, last_offset: i64, owned: &Owned) -> Numbering {
-        let next = last_offset + 1;
-        let has_later_records = owned.next.max(owned.replay_end) > next;
-        let trailing = if has_later_records { 0 } else { (owned.consumed - next).max(0) };
-
-        Numbering { base: self.base, end: self.base.saturating_add(next), trailing }
-    }
-
-    pub(super) fn note_lost_files(&mut self, files: &[DataFile], table: &TableIdent) {
-        let Some(DataFile { path, .. }) = files.first() else { return };
-
-        let count: u64 = files.iter().map(|file| file.record_count).sum();
-        let text = format!("table {table} has lost {count} of its earlier changes with files such as {path}");
-        let report = Diagnostic::note(text).with_kind(HISTORY_FILES_LOST).with_topic(&*self.topic);
-        self.lost_files = Some(report.with_occurrence(path.clone()));
-    }
-
-    pub(super) fn has_unreported_loss(&self) -> bool {
-        self.unreported.is_some()
-    }
-
-    pub(super) fn note_replaced(&mut self, column: String) {
-        if !self.is_truncated {
-            self.unreported = Some(Loss::ReplacedColumn(column));
-        }
-    }
-
-    /// Notes a change, and returns the report of a loss that precedes it. A truncation makes up for any loss.
-    pub(super) fn note_change(
+    /// Takes a record, or returns the earlier offset from which a deleted history needs its topic first.
+    pub(super) fn accept(
         &mut self,
         event: &Event<'_>,
-        table: &TableIdent,
-        settings: &Settings,
-    ) -> Option<Diagnostic> {
-        let operation = event.row.member_at(&settings.added.operation, &mut self.operation_field);
-        self.is_truncated = operation.is_some_and(|operation| matches!(operation.value, ValueRef::String("t")));
-        self.buffers_truncation |= self.is_truncated;
-
-        if !self.is_truncated && settings.keys.mode() == Mode::History {
-            self.row_key.note(event, self.base.saturating_add(event.record.offset()), settings);
-        }
-        if settings.keys.erases_changes() {
-            self.buffers_overwrite |= operation.is_some_and(|it| matches!(it.value, ValueRef::String("d")));
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<Option<i64>, Failure> {
+        if self.log.confirm_name(event, services)? {
+            self.is_past_checked = false;
         }
 
-        let loss = self.unreported.take()?;
-        (!self.is_truncated).then(|| loss.gap(&self.topic, table))
-    }
-}
-
-/// The item of `target.accept` for the tables that one sink of `other` has written in this catalog. It stays in the
-/// configuration, so it must fit no other writer, catalog or cluster, and no later takeover of the same tables.
-fn takeover_token(other: &Origin, writer: &str, takeover: u32, settings: &Settings) -> String {
-    let facts = [writer, &other.cluster, &settings.cluster.id, &settings.catalog.identity()].join("\n");
-    format!("history-{:08x}-{takeover}", xxh3_64(facts.as_bytes()) as u32)
-}
-
-fn require_acceptance(token: &str, connector: &str, settings: &Settings) -> Result<(), ConnectorError> {
-    let mut tokens: Vec<&str> = settings.accepted.iter().map(String::as_str).collect();
-    if tokens.contains(&token) {
-        return Ok(());
+        if !self.is_past_checked
+            && let Some(offset) = self.earlier_start(event, slot, services, assignment)?
+        {
+            return Ok(Some(offset));
+        }
+        self.log.accept(event, slot, services, assignment).map(|()| None)
     }
 
-    // An earlier item is needed until each of its tables has had a commit.
-    tokens.push(token);
-    let remedy = Remedy::set("to continue in it, run", connector, &[(ACCEPT_KEY, &tokens.join(","))]);
-    Err(ConnectorError::config(format!(
-        "another cluster has written it, possibly from another database; change iceberg.catalog.warehouse, or, {remedy}"
-    )))
-}
+    fn earlier_start(
+        &mut self,
+        event: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<Option<i64>, Failure> {
+        // A new table needs no request yet, and that of a gone source table stays deleted.
+        let may_have_past = |owned: &&Owned| {
+            event.action != Action::Announce || (!owned.table_offsets.is_empty() && owned.announced.gone.is_none())
+        };
+        let Some(owned) = assignment.get(slot).filter(may_have_past) else { return Ok(None) };
 
-/// A column that the schema with this id has replaced after a sink's last commit of changes.
-fn replaced_since_last_write(metadata: &TableMetadata, branch: &str, schema_id: i32) -> Option<String> {
-    let has_offsets = |snapshot: &&Snapshot| snapshot.summary.keys().any(|name| offsets::is_key(name));
-    // If that commit has expired, the rewrite that has followed it has its schema.
-    let written = offsets::history(metadata, branch).find(has_offsets).or_else(|| {
-        offsets::last_writer(metadata, branch)?;
-        offsets::history(metadata, branch).last()
-    })?;
-    let old = metadata.schemas.iter().find(|schema| Some(schema.schema_id) == written.schema_id)?;
-    replaced_column(old, metadata.schemas.iter().find(|schema| schema.schema_id == schema_id)?)
+        let offset = event.record.offset();
+        self.log.load(services, assignment)?;
+        let found = replay::find(&self.log.table, (slot, owned), offset, services)?;
+        self.is_past_checked = true;
+
+        let Some(found) = found else { return Ok(None) };
+        self.lost_past = found.loss.map(Box::new);
+        Ok((found.start_offset != offset).then_some(found.start_offset))
+    }
+
+    /// See [`LogWriter::forget_if_dropped`] and [`LogWriter::check`].
+    pub(super) fn check(&mut self, is_idle: bool, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        if self.log.forget_if_dropped(is_idle, services, assignment)? {
+            self.is_past_checked = false;
+        }
+        self.log.check(services, assignment)
+    }
+
+    pub(super) fn forget(&mut self, slot: Slot) {
+        self.log.forget(slot);
+        self.is_past_checked = false;
+    }
+
+    pub(super) fn notes(&self) -> Vec<Diagnostic> {
+        let lost_files = self.log.table.target.as_ref().and_then(|target| target.link.mode.lost_files.as_ref());
+        let own = [self.log.announcements.report(), lost_files, self.lost_past.as_deref()];
+        self.log.table.notes(own.into_iter().flatten())
+    }
 }

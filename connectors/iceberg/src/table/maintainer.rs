@@ -2,8 +2,8 @@
 
 use super::{
     Services, now_ms,
-    policy::{Policy, expires},
-    target::Target,
+    policy::{Defaults, Policy, expires},
+    target::{Link, Target},
 };
 use crate::{
     deleted_rows::{Sweep, Swept},
@@ -46,6 +46,9 @@ struct Job {
     uuid: String,
     /// The topic of a history.
     topic: Option<Arc<str>>,
+    defaults: Defaults,
+    /// Only a preset paces its steps. Otherwise a step that keeps failing would be repeated without a pause.
+    has_timers: bool,
     /// The table as of its last commit, unless the task keeps no metadata.
     table: Option<Table>,
     /// Whether the job has waited, so that `table` may be out of date.
@@ -142,13 +145,13 @@ impl Maintainer {
     }
 
     /// Queues one step for a table.
-    pub(super) fn request(&mut self, target: &Target) {
+    pub(super) fn request(&mut self, target: &Target<impl Link>) {
         self.enqueue(target, false);
     }
 
     /// Queues an erasure three times within `limit`. One rewrites a deleted row's file, the next expires the snapshots
     /// that have the old file, and the last third is left for the work itself.
-    pub(super) fn erase_within(&mut self, target: &Target, limit: Duration) {
+    pub(super) fn erase_within(&mut self, target: &Target<impl Link>, limit: Duration) {
         let limit = limit / self.shared.erasure_speed();
         let state = self.shared.state.lock();
         // A refill has used up to a third of the time of its deletes.
@@ -161,12 +164,12 @@ impl Maintainer {
         }
     }
 
-    fn enqueue(&mut self, target: &Target, erases: bool) {
+    fn enqueue<L: Link>(&mut self, target: &Target<L>, erases: bool) {
         let settings = &self.shared.services.settings;
 
         // Staged rows are never rewritten, because a rewrite uses the published schema. During a refill, a step only erases
         // published rows and frees space. A mirror's resynchronization branch would keep those files anyway.
-        let waits = target.is_staging() && (target.refill.is_none() || !settings.deletes_files());
+        let waits = target.is_staging() && (L::KEEPS_STAGED_SNAPSHOTS || !settings.deletes_files());
         if (!settings.keys.rewrite && !settings.keys.expire) || waits {
             return;
         }
@@ -177,7 +180,9 @@ impl Maintainer {
             ident: target.ident.clone(),
             branch: target.published_branch.clone(),
             uuid: target.uuid.clone(),
-            topic: target.history.as_ref().map(|history| Arc::clone(&history.topic)),
+            topic: target.link.topic().filter(|_| L::IS_KNOWN_BY_TOPIC).map(Arc::from),
+            defaults: L::MAINTENANCE,
+            has_timers: target.link.topic().is_some(),
             table: target.table.clone(),
             is_stale,
             turn: target.turns.lock(),
@@ -269,11 +274,6 @@ impl Shared {
         self.is_stopped.load(Ordering::Relaxed) || self.services.context.cancelled()
     }
 
-    /// Only a preset paces its steps. Otherwise a step that keeps failing would be repeated without a pause.
-    fn has_timers(&self) -> bool {
-        self.services.settings.keys.mode().has_preset()
-    }
-
     /// A history keeps a deleted row for a third of the period, so that its readers see the delete. Its erasures make up
     /// for that by following each other twice as fast.
     fn erasure_speed(&self) -> u32 {
@@ -283,7 +283,7 @@ impl Shared {
     fn work(&self) {
         while let Some(job) = self.next_job() {
             let ident = job.ident.clone();
-            let erases = job.erases;
+            let Job { erases, has_timers, .. } = job;
             // A failure loses no data, so it is only reported.
             let failure = match catch_unwind(AssertUnwindSafe(|| self.maintain_and_check(job))) {
                 // A table that is gone was renamed, or else its next commit reports that.
@@ -296,7 +296,7 @@ impl Shared {
             }
 
             let mut state = self.state.lock();
-            if failure.is_some() && self.has_timers() {
+            if failure.is_some() && has_timers {
                 state.next_steps_ms.insert(ident.clone(), now_ms());
             }
             state.running.remove(&ident);
@@ -361,7 +361,7 @@ impl Shared {
 
         let mut table = match job.table.take() {
             // A preset's steps and erasures may follow other steps, which have deleted the last commit's files.
-            Some(table) if !job.is_stale && !self.has_timers() => table,
+            Some(table) if !job.is_stale && !job.has_timers => table,
             known => {
                 let loaded = catalog.load_table(&job.ident)?;
                 // If the table was replaced, the next commit reports that.
@@ -385,9 +385,10 @@ impl Shared {
         let began_ms = now_ms();
         let timeline = &self.services.timeline;
         let age_ms = |at_ms: Option<i64>| at_ms.map(|at_ms| began_ms.saturating_sub(at_ms));
-        let Policy { grace_ms, max_snapshots, deleted_share } = Policy::of(&table.metadata().properties, settings)
-            .keeping_moment(age_ms(timeline.moment_ms()))
-            .keeping_served(age_ms(timeline.served_since_ms(job.topic.as_deref())));
+        let Policy { grace_ms, max_snapshots, deleted_share } =
+            Policy::of(&table.metadata().properties, job.defaults, settings)
+                .keeping_moment(age_ms(timeline.moment_ms()))
+                .keeping_served(age_ms(timeline.served_since_ms(job.topic.as_deref())));
         let options = Maintenance {
             branch: &job.branch,
             now_ms: began_ms,
@@ -423,7 +424,7 @@ impl Shared {
 
         if done.is_partial {
             self.state.lock().push(Job { is_stale: true, erases: false, ..job.clone() });
-        } else if self.has_timers()
+        } else if job.has_timers
             && let Some(at_ms) = table.next_step_ms(&options)?
         {
             self.state.lock().next_steps_ms.insert(job.ident.clone(), at_ms);

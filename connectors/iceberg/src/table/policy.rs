@@ -3,7 +3,7 @@
 //! A property that has the value which the sink stores, or has stored in an earlier release, is not a user's choice
 //! unless the configuration has that property too.
 
-use crate::config::{Mode, Settings};
+use crate::config::Settings;
 use levada_iceberg::{DEFAULT_MAX_SNAPSHOTS, DELETED_PERCENT, DeletedShare, MAIN_BRANCH, MAX_SNAPSHOTS, TableMetadata};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,12 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 const LONG_INTERVAL: Duration = Duration::from_secs(60);
 /// Half an hour for a running query, and a minute for the commit that replaces its snapshot.
 const LONG_GRACE_MS: i64 = 31 * 60_000;
-/// A history's earlier snapshots hold hardly any other files, so it keeps those of a busy half hour also when it is idle.
-const HISTORY_SNAPSHOTS: u64 = 30;
 
-/// With 2 %, a query of a few columns takes DuckDB up to twice as long as without deletes. But a busy table would
-/// write 50 rows for each update.
-const CURRENT_SHARE: DeletedShare = DeletedShare { young_percent: 20, old_percent: 2 };
 /// What releases up to 0.4.0 have stored in a current table.
 const FORMER_DELETED_PERCENT: &str = "2";
 
@@ -37,6 +32,27 @@ pub(super) fn expires(metadata: &TableMetadata, settings: &Settings) -> bool {
     has_retention || has_other_ref || metadata.snapshots.len() as u64 > S3_TABLES_SNAPSHOTS
 }
 
+/// What suits the tables of one mode.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Defaults {
+    /// The snapshots that a table with a long commit interval keeps beyond the last half hour.
+    snapshots: Option<u64>,
+    deleted_share: Option<DeletedShare>,
+}
+
+impl Defaults {
+    /// The table's properties decide.
+    pub(super) const OF_TABLE: Self = Self { snapshots: None, deleted_share: None };
+
+    /// A history's earlier snapshots hold hardly any other files, so it keeps those of a busy half hour also when it is idle.
+    pub(super) const HISTORY: Self = Self { snapshots: Some(30), deleted_share: None };
+
+    /// With 2 %, a query of a few columns takes DuckDB up to twice as long as without deletes. But a busy table would
+    /// write 50 rows for each update.
+    pub(super) const CURRENT: Self =
+        Self { snapshots: Some(1), deleted_share: Some(DeletedShare { young_percent: 20, old_percent: 2 }) };
+}
+
 /// The values for the fields of [`levada_iceberg::Maintenance`].
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Policy {
@@ -46,28 +62,25 @@ pub(super) struct Policy {
 }
 
 impl Policy {
-    pub(super) fn of(properties: &BTreeMap<String, String>, settings: &Settings) -> Self {
+    pub(super) fn of(properties: &BTreeMap<String, String>, defaults: Defaults, settings: &Settings) -> Self {
         let is_chosen = |key: &str, default: &str| {
             let is_configured =
                 settings.create_properties.contains_key(key) || settings.write_properties.contains_key(key);
             is_configured || properties.get(key).is_some_and(|value| value != default)
         };
 
-        let keys = &settings.keys;
-        let is_long = keys.commit_interval >= LONG_INTERVAL;
-        let keeps_half_hour =
-            keys.mode().is_change_log() && is_long && !is_chosen(MAX_SNAPSHOTS, DEFAULT_MAX_SNAPSHOTS);
-        let is_paced = keys.mode() == Mode::Current && !is_chosen(DELETED_PERCENT, FORMER_DELETED_PERCENT);
+        let is_long = settings.keys.commit_interval >= LONG_INTERVAL;
+        let keeps_half_hour = is_long && !is_chosen(MAX_SNAPSHOTS, DEFAULT_MAX_SNAPSHOTS);
 
         let max_snapshots = if settings.catalog.is_s3_tables() {
             Some(S3_TABLES_SNAPSHOTS)
         } else {
-            keeps_half_hour.then_some(if keys.mode() == Mode::Current { 1 } else { HISTORY_SNAPSHOTS })
+            defaults.snapshots.filter(|_| keeps_half_hour)
         };
         Self {
             grace_ms: if is_long { LONG_GRACE_MS } else { 60_000 },
             max_snapshots,
-            deleted_share: is_paced.then_some(CURRENT_SHARE),
+            deleted_share: defaults.deleted_share.filter(|_| !is_chosen(DELETED_PERCENT, FORMER_DELETED_PERCENT)),
         }
     }
 
@@ -104,7 +117,7 @@ mod tests {
         for (stored, key, expected) in [
             (["100", "2"], (UPSERT, "true"), (Some(1), true)),
             (["500", "5"], (UPSERT, "true"), (None, false)),
-            (["100", "2"], (UPSERT, "false"), (Some(HISTORY_SNAPSHOTS), false)),
+            (["100", "2"], (UPSERT, "false"), (Some(30), false)),
             (["100", "2"], ("iceberg.control.commit.interval-ms", "59000"), (None, true)),
             (["100", "2"], ("iceberg.tables.auto-create-props.levada.history.max-snapshots", "100"), (None, true)),
             (["100", "2"], ("iceberg.tables.auto-create-props.levada.history.max-snapshots", "500"), (None, true)),
@@ -113,7 +126,8 @@ mod tests {
         ] {
             let settings = Settings::read(&config(current.into_iter().chain([key]))).unwrap();
             let names = [MAX_SNAPSHOTS, DELETED_PERCENT].map(str::to_owned);
-            let policy = Policy::of(&names.into_iter().zip(stored.map(str::to_owned)).collect(), &settings);
+            let defaults = if settings.keys.upsert { Defaults::CURRENT } else { Defaults::HISTORY };
+            let policy = Policy::of(&names.into_iter().zip(stored.map(str::to_owned)).collect(), defaults, &settings);
             assert_eq!((policy.max_snapshots, policy.deleted_share.is_some()), expected, "{stored:?}, {key:?}");
         }
     }

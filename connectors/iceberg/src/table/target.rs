@@ -2,33 +2,31 @@
 
 use super::{
     Services,
-    buffer::Buffer,
-    history::{History, Loss},
+    buffer::{Buffer, Operation},
     now_ms,
     pacing::Pacing,
     pending::Pending,
+    policy::Defaults,
     turns::Turns,
 };
 use crate::{
-    assignment::{Assignment, Slot},
+    assignment::{Assignment, Owned, Slot},
     compatibility,
     config::TableSettings,
-    current::{LoadedKeys, check_kind},
-    error::{Failure, Rejection, TableGone, restart},
+    current::check_kind,
+    error::{Failure, Rejection, restart},
     index::KeyIndex,
-    mirror::Tracked,
     offsets::{self, Offsets},
-    refill::Refill,
     row::Mapper,
     staging::{RESYNC_BRANCH, Staging},
 };
 use levada_connector_api::{ConnectorError, Diagnostic, TopicPartition};
 use levada_iceberg::{
-    Partitioner, Table, TableMetadata,
+    Change, Partitioner, Table, TableMetadata,
     catalog::{CatalogError, LoadedTable, TableIdent},
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, OnceLock},
     time::Instant,
 };
@@ -36,34 +34,105 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// How far the table is in one partition.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Cursor {
+pub(crate) struct Cursor {
     /// The stored offset at the last load, if there was one.
     pub committed: Option<i64>,
     /// Records below this offset are committed or buffered.
     pub next: i64,
 }
 
-pub(super) struct Target {
+/// What one mode knows of a loaded table, and how it takes part in that table's loads and commits.
+pub(crate) trait Link: Send + Sized {
+    /// How the table is maintained, unless a user has chosen that.
+    const MAINTENANCE: Defaults = Defaults::OF_TABLE;
+    /// Whether the table can change its name.
+    const IS_RENAMED: bool = false;
+    /// Whether the worker knows the table by its topic.
+    const IS_KNOWN_BY_TOPIC: bool = false;
+    /// Whether its source may update a row that a resynchronization has yet to bring.
+    const AWAITS_ROWS: bool = false;
+    /// Whether its staged rows need their earlier snapshots, for the values of a changed key.
+    const KEEPS_STAGED_SNAPSHOTS: bool = false;
+
+    /// The only topic that feeds the table, if no other ever does.
+    fn topic(&self) -> Option<&str>;
+
+    /// Reads the mode's state from newer metadata, and selects the schema that records are written in. Returns whether
+    /// the rows keep their keys.
+    fn refresh(
+        target: &mut Target<Self>,
+        metadata: &mut Arc<TableMetadata>,
+        services: &Services,
+    ) -> Result<bool, Failure>;
+
+    /// The offsets from which the table continues.
+    fn read_offsets(
+        target: &Target<Self>,
+        metadata: &TableMetadata,
+        _services: &Services,
+        _assignment: &Assignment,
+    ) -> Result<Offsets, ConnectorError> {
+        Ok(Offsets::read(metadata, &target.branch, &target.offsets_key)?)
+    }
+
+    /// The error for a dropped or replaced table. It prevents an automatic restart: the table may return, and its
+    /// missing rows would go unnoticed.
+    fn gone(text: String) -> ConnectorError {
+        ConnectorError::fatal(format!(
+            "{text}. A restart continues with the uncommitted records; to write all records again, stop the connector \
+             and run `levada offsets reset` first"
+        ))
+    }
+
+    /// Notes that the table's records may differ from those that this task has buffered.
+    fn forget_keys(&mut self) {}
+
+    /// The offset from which records stay in the buffer during this round.
+    fn cut_offset(&self) -> Option<i64> {
+        None
+    }
+
+    /// Notes that a table without a key lacks a row that is to be deleted.
+    fn note_unmatched(&mut self) {}
+
+    /// Whether commits leave out this data file, because it is lost.
+    fn skips_file(&self, _path: &str) -> bool {
+        false
+    }
+
+    /// Called after a lookup has failed for good. Returns whether it now [skips](Self::skips_file) further files.
+    fn skip_lost_files(_target: &mut Target<Self>) -> Result<bool, Failure> {
+        Ok(false)
+    }
+
+    /// Completes the offsets of a commit whose last record has `last_offset`.
+    fn number(&self, offsets: &mut Offsets, _last_offset: i64, _owned: &Owned) {
+        offsets.numbering = None;
+        offsets.origin = None;
+    }
+
+    /// Adds the mode's own properties and removals to a commit of rows.
+    fn complete(_target: &mut Target<Self>, _change: &mut Change) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+pub(crate) struct Target<L> {
+    pub link: L,
     pub ident: TableIdent,
     /// The branch that readers use.
     pub published_branch: String,
     /// The branch that rows are committed to. It is another one while they are staged.
     pub branch: String,
     pub staging: Option<Staging>,
-    /// Set with `preset=mirror`.
-    pub mirror: Option<Tracked>,
-    /// Set with `preset=changes`.
-    pub history: Option<History>,
-    /// Set with `preset=changes` while rows are staged.
-    pub refill: Option<Refill>,
-    /// When this task last published a refill.
+    /// When this task last published the refill of a history or a current table.
     pub published_at: Option<Instant>,
     pub offsets_key: String,
     pub uuid: String,
     /// Identifies the table and branch in the consumer group's offset metadata.
     pub fingerprint: u32,
-    pub turns: Arc<Turns>,
-    pub pacing: Pacing,
+    pub(super) turns: Arc<Turns>,
+    pub(super) pacing: Pacing,
     /// The metadata of the last load, unless it was released to save memory.
     pub table: Option<Table>,
     pub offsets: Offsets,
@@ -77,39 +146,27 @@ pub(super) struct Target {
     pub partitioner: Option<Partitioner>,
     /// The ids of the columns that cannot be dropped, because the table is or was partitioned by them.
     pub partition_columns: Vec<i32>,
-    /// Whether the table's columns are those of a Debezium envelope, so that events are stored as they are.
-    pub stores_envelopes: bool,
     /// Whether any record has omitted unchanged values. Only then is a commit split so that every key change can be
     /// recorded.
     pub has_omitted_values: bool,
     /// The first column that was written as null because its unchanged value could not be found.
     pub incomplete_column: OnceLock<String>,
-    pub buffer: Buffer,
-    /// Set during a round that ends at a cut. The records from this offset on stay in the buffer.
-    pub cut_offset: Option<i64>,
-    /// The offset after the last record for which this task has changed the columns of a current table.
-    pub altered_end_offset: Option<i64>,
+    pub(super) buffer: Buffer,
     pub index: KeyIndex,
-    /// Set while this task has seen every key of a current table.
-    pub loaded_keys: Option<LoadedKeys>,
-    /// Why a current table has needed a refill since the last report.
-    pub unreported_loss: Option<Loss>,
-    /// The paths of the data files that a current table has lost.
-    pub missing_files: BTreeSet<String>,
-    pub pending: Option<Pending>,
+    pub(super) pending: Option<Pending>,
     /// Whether a load has shown that `REPLACE TABLE` started a new history.
     pub was_replaced: bool,
     /// What the last load has shown that readers cannot take, or that the sink does not do.
     pub incompatibilities: Vec<Diagnostic>,
 }
 
-impl Target {
+impl<L: Link> Target<L> {
     /// Creates the state of a table. The caller must call [`Self::refresh`] next.
     pub(super) fn new(
         ident: TableIdent,
         settings: &TableSettings,
         loaded: &LoadedTable,
-        mirror: Option<Tracked>,
+        link: L,
         services: &Services,
     ) -> Result<Self, Failure> {
         loaded.metadata.check_version()?;
@@ -120,14 +177,14 @@ impl Target {
         // name would drop the other's buffered records.
         let mut names = services.names.lock();
         let other = names.entry((uuid.clone(), settings.branch.clone())).or_insert_with(|| ident.clone());
-        if *other != ident && mirror.is_none() {
+        if *other != ident && !L::IS_RENAMED {
             let reason = format!("it is the same table as {other}; route the records of one table by one name");
             return Err(Rejection::new(reason).into());
         }
 
         let keys = &services.settings.keys;
         Ok(Self {
-            pacing: if keys.mode().has_preset() {
+            pacing: if link.topic().is_some() {
                 Pacing::paced(keys.commit_interval, now_ms())
             } else {
                 Pacing::default()
@@ -138,9 +195,7 @@ impl Target {
             published_branch: settings.branch.clone(),
             branch: settings.branch.clone(),
             staging: None,
-            mirror,
-            history: None,
-            refill: None,
+            link,
             published_at: None,
             offsets_key: offsets::key(services.context.connector(), &settings.branch),
             uuid: loaded.metadata.table_uuid.clone(),
@@ -157,15 +212,9 @@ impl Target {
             ),
             partitioner: None,
             partition_columns: Vec::new(),
-            stores_envelopes: false,
             has_omitted_values: false,
             incomplete_column: OnceLock::new(),
             buffer: Buffer::default(),
-            cut_offset: None,
-            altered_end_offset: None,
-            loaded_keys: None,
-            unreported_loss: None,
-            missing_files: BTreeSet::new(),
             pending: None,
             was_replaced: false,
             incompatibilities: Vec::new(),
@@ -173,10 +222,9 @@ impl Target {
         })
     }
 
-    /// The topic of a mirrored table or a history. The task's other topics never feed it.
-    pub(super) fn only_topic(&self) -> Option<&str> {
-        let mirrored = self.mirror.as_ref().map(|mirror| mirror.state.owner.topic.as_str());
-        mirrored.or_else(|| self.history.as_ref().map(|history| &*history.topic))
+    /// The buffered operations that a commit may include.
+    pub(super) fn eligible(&self) -> &[Operation] {
+        &self.buffer.operations[..self.buffer.count_below(self.link.cut_offset())]
     }
 
     pub(super) fn is_staging(&self) -> bool {
@@ -204,23 +252,13 @@ impl Target {
                 let metadata = Arc::clone(&loaded.metadata);
                 self.refresh(loaded, services, assignment).map(|()| metadata)
             }
-            Err(CatalogError::NotFound(_)) => Err(self.gone("dropped or renamed")),
+            Err(CatalogError::NotFound(_)) => Err(Self::gone("dropped or renamed")),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// The error for a dropped or replaced table. It prevents an automatic restart: the table may return, and without a
-    /// preset its missing rows would go unnoticed.
-    fn gone(&self, how: &str) -> Failure {
-        let text = format!("it was {how} while the connector was writing to it");
-        Failure::Task(if self.history.is_some() {
-            ConnectorError::fatal(text).caused_by(TableGone)
-        } else {
-            ConnectorError::fatal(format!(
-                "{text}. A restart continues with the uncommitted records; to write all records again, stop the \
-                 connector and run `levada offsets reset` first"
-            ))
-        })
+    fn gone(how: &str) -> Failure {
+        Failure::Task(L::gone(format!("it was {how} while the connector was writing to it")))
     }
 
     /// Adopts newer metadata, and drops the buffered records that the table now has.
@@ -232,32 +270,13 @@ impl Target {
     ) -> Result<(), Failure> {
         let LoadedTable { mut metadata, storage, .. } = loaded;
         if metadata.table_uuid != self.uuid {
-            return Err(self.gone("replaced by another table of the same name"));
+            return Err(Self::gone("replaced by another table of the same name"));
         }
         check_kind(&metadata, &services.settings.keys)?;
         services.timeline.note(&metadata.snapshot_log);
         services.timeline.note_version(metadata.last_updated_ms);
 
-        let mut keeps_keys = true;
-        if let Some(mirror) = &mut self.mirror {
-            let has_changed = mirror.refresh(&mut metadata)?;
-            self.staging = mirror.state.resync.as_ref().map(|resync| resync.staging);
-            if let Some(layout) = mirror.state.active().filter(|_| has_changed) {
-                keeps_keys = self.mapper.set_identity(metadata.schema()?, layout.identity());
-            }
-            if !keeps_keys {
-                let spare = services.spare_indexes.lock().remove(&self.uuid);
-                let spare = spare.filter(|(ids, _)| *ids == self.mapper.id_field_ids());
-                self.index = spare.map_or_else(|| KeyIndex::new(Arc::clone(&services.pages)), |(_, index)| index);
-            }
-        }
-        if self.history.is_some() {
-            self.refill = Refill::of_branch(&metadata, &self.published_branch);
-            self.staging = self.refill.as_ref().map(|refill| refill.staging);
-            if let Some(staging) = self.staging {
-                staging.select_schema(&mut metadata);
-            }
-        }
+        let keeps_keys = L::refresh(self, &mut metadata, services)?;
         self.branch = if self.is_staging() { RESYNC_BRANCH } else { &self.published_branch }.to_owned();
 
         let (shared, properties) = (Arc::clone(&metadata), &services.settings.write_properties);
@@ -271,33 +290,20 @@ impl Target {
         }
         self.partitioner = if spec.fields.is_empty() { None } else { Some(Partitioner::new(schema, spec)?) };
         self.partition_columns = metadata.partition_columns();
-        self.stores_envelopes =
-            ["op", "after"].iter().all(|name| schema.fields.iter().any(|field| field.name == *name));
-        let mut offsets = match &self.history {
-            Some(history) => history.read_offsets(
-                &metadata,
-                (&self.published_branch, &self.branch),
-                services.context.connector(),
-                &services.settings,
-                assignment,
-            )?,
-            None => Offsets::read(&metadata, &self.branch, &self.offsets_key).map_err(ConnectorError::from)?,
-        };
-        if self.mirror.as_ref().is_some_and(Tracked::has_foreign_offsets) {
-            offsets.clear();
-        }
-        for (_, owned) in assignment.of_topic(self.only_topic()) {
+
+        let mut offsets = L::read_offsets(self, &metadata, services, assignment)?;
+        for (_, owned) in assignment.of_topic(self.link.topic()) {
             if let Some(id) = &owned.topic_id {
                 offsets.forget_lost_topic(&owned.partition.topic, id);
             }
         }
         self.check_offsets(&offsets, assignment, services.context.connector())?;
-        for (slot, owned) in assignment.of_topic(self.only_topic()) {
+        for (slot, owned) in assignment.of_topic(self.link.topic()) {
             let committed = offsets.get(&owned.partition).map(|position| position.next);
             let cursor = self.cursors.entry(slot).or_insert(Cursor { committed, next: 0 });
             if committed > Some(cursor.next) {
                 // Another task has written records that this one will skip.
-                self.loaded_keys = None;
+                self.link.forget_keys();
             }
             *cursor = Cursor { committed, next: cursor.next.max(committed.unwrap_or(0)) };
         }
@@ -326,7 +332,7 @@ impl Target {
             return Err(restart("its offsets were changed while this task was running".to_owned()).into());
         }
         let mut rewinds = Vec::new();
-        for (slot, owned) in assignment.of_topic(self.only_topic()) {
+        for (slot, owned) in assignment.of_topic(self.link.topic()) {
             let TopicPartition { topic, partition } = &owned.partition;
             if offsets.is_of_former_topic(topic, owned.topic_id.as_deref()) {
                 return Err(Failure::Task(ConnectorError::fatal(format!(

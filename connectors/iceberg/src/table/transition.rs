@@ -1,12 +1,12 @@
 //! The commit with which any table of a preset follows its source: it changes the schema, or begins or ends a
 //! [`Staging`](crate::staging::Staging).
 //!
-//! `mirror_steps` plans it for a mirror, and `alteration` and `refill` for a change log. Some readers take the schema of the last
+//! `mirror::steps` plans it for a mirror, and `alteration` and `refill` for a change log. Some readers take the schema of the last
 //! snapshot, so it has one even if no file changes. That also keeps a former owner of the topic from repeating it.
 
 use super::{
     Services,
-    target::{Target, loaded},
+    target::{Link, Target, loaded},
 };
 use crate::{assignment::Assignment, error::Failure, staging::RESYNC_BRANCH};
 use levada_connector_api::ConnectorError;
@@ -45,9 +45,9 @@ pub(super) struct Transition {
 impl Transition {
     /// Commits it on top of `metadata`, which is the catalog's as of the last load, unless another commit was first. The
     /// next load shows the outcome. The caller holds the table's turn.
-    pub(super) fn commit(
+    pub(super) fn commit<L: Link>(
         self,
-        target: &mut Target,
+        target: &mut Target<L>,
         metadata: &TableMetadata,
         services: &Services,
         assignment: &Assignment,
@@ -71,9 +71,9 @@ impl Transition {
         }
     }
 
-    fn stage(
+    fn stage<L: Link>(
         &self,
-        target: &Target,
+        target: &Target<L>,
         table: &Table,
         metadata: &TableMetadata,
         services: &Services,
@@ -105,8 +105,8 @@ impl Transition {
                 // The branch removes all published files. If it expired, Java might delete them.
                 branch.max_ref_age_ms = Some(i64::MAX);
 
-                // The published rows are erased meanwhile. A mirror may need earlier snapshots for the values of a changed key.
-                if target.mirror.is_none() {
+                // The published rows are erased meanwhile.
+                if !L::KEEPS_STAGED_SNAPSHOTS {
                     branch.keep_only_head();
                 }
             });
@@ -119,11 +119,11 @@ impl Transition {
 }
 
 /// Commits what `plan` derives from the table's latest version, until that is nothing. It gets the catalog's metadata.
-pub(super) fn commit_all(
-    target: &mut Target,
+pub(super) fn commit_all<L: Link>(
+    target: &mut Target<L>,
     services: &Services,
     assignment: &Assignment,
-    plan: impl Fn(&mut Target, &TableMetadata) -> Result<Option<Transition>, Failure>,
+    plan: impl Fn(&mut Target<L>, &TableMetadata) -> Result<Option<Transition>, Failure>,
 ) -> Result<(), Failure> {
     // A merge would make a long conversion start again.
     let turns = Arc::clone(&target.turns);
@@ -138,8 +138,8 @@ pub(super) fn commit_all(
 }
 
 /// Sets or removes a table property, which needs no snapshot.
-pub(super) fn set_property(
-    target: &mut Target,
+pub(super) fn set_property<L: Link>(
+    target: &mut Target<L>,
     name: &str,
     value: Option<&str>,
     services: &Services,

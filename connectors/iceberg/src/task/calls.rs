@@ -6,15 +6,14 @@
 //! A table that has lost committed records, as after a rollback, needs a *rewind*. A task can seek only in `open`, so it
 //! lowers its group's offsets and restarts. Until then it ignores all records.
 
-use super::Running;
+use super::{Running, feed::Feed};
 use crate::{
     assignment::Assignment,
-    config::{Mode, Settings},
+    config::Settings,
     lane::Lane,
     moments::Moments,
-    route::Router,
     schedule::Schedule,
-    table::{Maintainer, Services, TableSink},
+    table::{Maintainer, Services},
     upkeep::Upkeep,
     watch::Watch,
 };
@@ -31,7 +30,6 @@ use levada_table_format::{
     records::{TakesAnnouncements, TakesRefillEnds},
 };
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -66,7 +64,7 @@ impl IcebergTask {
     }
 
     fn is_change_log(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| running.services.settings.keys.mode().is_change_log())
+        self.running.as_ref().is_some_and(|running| running.feed.is_logged())
     }
 
     fn put_all(&mut self, records: &[RecordRef<'_>]) -> Result<()> {
@@ -79,23 +77,6 @@ impl IcebergTask {
         }
         result
     }
-}
-
-/// The lanes of the tables that the configuration names. Any other lane is added with its topic or its first record.
-fn configured_lanes(services: &Arc<Services>) -> Result<BTreeMap<Arc<str>, Lane>> {
-    let keys = &services.settings.keys;
-    let mut lanes = BTreeMap::new();
-
-    // A mirror's tables get their names from the source.
-    if keys.mode() == Mode::Mirror {
-        return Ok(lanes);
-    }
-
-    for name in &keys.tables {
-        let table = TableSink::new(name, services).map_err(|reason| ConnectorError::config(reason.to_string()))?;
-        lanes.insert(Arc::from(name.as_str()), Lane::new(table));
-    }
-    Ok(lanes)
 }
 
 /// Whether the sink may stop being STARTING: the catalog has responded, and each table that `open` has marked for a check
@@ -113,7 +94,7 @@ fn has_checked_target(running: &Running) -> Result<bool> {
     }
 
     // A table that is loaded or reported already shows the catalog's response.
-    if !running.tables.values().any(|lane| lane.table.exists() || lane.outage.is_some()) {
+    if !running.tables.values().any(|lane| lane.writer.exists() || lane.outage.is_some()) {
         running.services.catalog.check()?;
         running.problems.set("request", Vec::new());
     }
@@ -131,7 +112,7 @@ fn check_writing(running: &Running) -> Result<()> {
     }
 
     let mut denial = None;
-    for table in running.tables.values().filter_map(|lane| lane.table.loaded()).take(MAX_TRIED_TABLES) {
+    for table in running.tables.values().filter_map(|lane| lane.writer.loaded()).take(MAX_TRIED_TABLES) {
         match table.check_writing() {
             Ok(()) => return Ok(()),
             Err(error) => denial = Some(error),
@@ -151,14 +132,15 @@ impl SinkTask for IcebergTask {
         let catalog = self.open_catalog(&settings, watch)?;
 
         let services = Arc::new(Services::new(settings, catalog, context));
-        let tables = configured_lanes(&services)?;
+        let feed = Feed::new(&services);
+        let tables = feed.configured_lanes(&services)?;
 
         self.running = Some(Running {
             maintainer: Maintainer::new(Arc::clone(&services)),
             services,
             problems,
             assignment: Assignment::default(),
-            router: Router::default(),
+            feed,
             tables,
             schedule: Schedule::default(),
             moments: Moments::default(),
@@ -213,7 +195,7 @@ impl SinkTask for IcebergTask {
 
     /// A preset also has work without records: it reports the problems of idle tables, and retries a mirror's renames.
     fn idle_put_interval(&self) -> Option<Duration> {
-        self.running.as_ref()?.services.settings.keys.mode().has_preset().then_some(Duration::from_secs(5))
+        self.running.as_ref()?.feed.is_by_topic().then_some(Duration::from_secs(5))
     }
 
     fn is_movable(&self) -> bool {

@@ -3,8 +3,13 @@
 //! A catalog may need two steps for that. So the table first stores the name that it leaves, and whoever finds it under
 //! either name completes the rename before any other commit.
 
-use super::{Services, mirror_steps::Current, target::Target};
-use crate::{assignment::Assignment, error::Failure, mirror::State};
+use super::steps::Planner;
+use crate::{
+    assignment::Assignment,
+    error::Failure,
+    mirror::{State, Tracked},
+    table::{Services, target::Target},
+};
 use levada_connector_api::ConnectorError;
 use levada_iceberg::catalog::{Catalog, CatalogError, TableIdent};
 use std::sync::Arc;
@@ -17,7 +22,7 @@ enum Holder {
     Other(String),
 }
 
-fn holder(catalog: &dyn Catalog, name: &TableIdent, target: &Target) -> Result<Holder, CatalogError> {
+fn holder(catalog: &dyn Catalog, name: &TableIdent, target: &Target<Tracked>) -> Result<Holder, CatalogError> {
     match catalog.load_table(name) {
         Ok(loaded) if loaded.metadata.table_uuid == target.uuid => Ok(Holder::ThisTable),
         Ok(loaded) => Ok(Holder::Other(match State::read(&loaded.metadata) {
@@ -32,13 +37,13 @@ fn holder(catalog: &dyn Catalog, name: &TableIdent, target: &Target) -> Result<H
     }
 }
 
-fn former_name(target: &Target) -> Option<TableIdent> {
-    let (namespace, name) = target.mirror.as_ref()?.state.former_name.clone()?;
+fn former_name(target: &Target<Tracked>) -> Option<TableIdent> {
+    let (namespace, name) = target.link.state.former_name.clone()?;
     Some(TableIdent { namespace, name })
 }
 
 /// Removes the name that an interrupted rename has left behind.
-pub(super) fn complete(target: &Target, catalog: &dyn Catalog) -> Result<(), CatalogError> {
+pub(super) fn complete(target: &Target<Tracked>, catalog: &dyn Catalog) -> Result<(), CatalogError> {
     match former_name(target).filter(|former| *former != target.ident) {
         Some(former) if matches!(holder(catalog, &former, target)?, Holder::ThisTable) => {
             match catalog.rename_table(&former, &target.ident) {
@@ -53,7 +58,7 @@ pub(super) fn complete(target: &Target, catalog: &dyn Catalog) -> Result<(), Cat
 
 /// Renames a table, or returns why the name is not available. After an error, the table may have either name.
 pub(super) fn rename(
-    target: &mut Target,
+    target: &mut Target<Tracked>,
     wanted: &TableIdent,
     services: &Services,
     assignment: &Assignment,
@@ -64,8 +69,8 @@ pub(super) fn rename(
     }
     if former_name(target).as_ref() != Some(&target.ident) {
         let (metadata, TableIdent { namespace, name }) = (target.reload(services, assignment)?, target.ident.clone());
-        let current = Current::new(target, &metadata, &services.settings.keys)?;
-        let transition = current.store(|state| state.former_name = Some((namespace, name)))?;
+        let planner = Planner::new(target, &metadata, &services.settings.keys)?;
+        let transition = planner.store(|state| state.former_name = Some((namespace, name)))?;
         transition.commit(target, &metadata, None, services, assignment)?;
         if former_name(target).as_ref() != Some(&target.ident) {
             return Err(ConnectorError::retriable("it could not be renamed because of a concurrent commit").into());

@@ -1,7 +1,7 @@
 //! Takes the events of one topic with `preset=mirror`: finds or creates its table, and lets it follow the source before
 //! each event is buffered.
 
-use super::{Services, TableSink, mirror_steps::Current, rename};
+use super::{rename, steps::Planner};
 use crate::{
     assignment::{Assignment, Owned, Slot},
     error::Failure,
@@ -11,14 +11,16 @@ use crate::{
     offsets,
     row::schema,
     survey::has_rows,
+    table::{Services, creation, sink::TableSink},
 };
-use levada_connector_api::{ConnectorError, Diagnostic, Remedy};
+use levada_connector_api::{ConnectorError, Diagnostic, ErrorKind, Remedy, SinkRecord};
 use levada_iceberg::{
     Schema,
-    catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
-    default_properties,
+    catalog::{CatalogError, LoadedTable, TableIdent},
 };
-use levada_table_sync::target::follower::{Adoption, Follower, Step, TableError, Warning, is_ignored};
+use levada_table_sync::target::follower::{
+    Adoption, Follower, Step, Stop, TableError, TableErrorKind, Warning, is_ignored,
+};
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -32,8 +34,11 @@ const RENAME_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else {
 /// The subject of the note that only a listing of the catalog could find an idle table.
 const UNLISTED: &str = "unlisted";
 
-/// The link between a topic and its table.
-pub(crate) struct Mirror {
+/// Takes the events of one topic, whose table can change its name.
+pub(crate) struct MirrorWriter {
+    pub table: TableSink<Tracked>,
+    /// Set while the table cannot take a record.
+    pub stop: Option<Box<Stop>>,
     owner: Owner,
     shapes: Shapes,
     /// The shape that the table's mapper is set up for, with the generation of the table's state.
@@ -48,12 +53,14 @@ pub(crate) struct Mirror {
     may_have_table: bool,
 }
 
-impl Mirror {
-    /// The link, and a table that has no name yet.
-    pub(crate) fn new(owned: &Owned, services: &Services) -> (Self, TableSink) {
+impl MirrorWriter {
+    /// Its table has no name yet.
+    pub(crate) fn new(owned: &Owned, services: &Services) -> Self {
         let (connector, topic) = (services.context.connector().to_owned(), owned.partition.topic.to_string());
         let has_begun = owned.start > Some(0);
-        let mirror = Self {
+        Self {
+            table: TableSink::new(TableIdent { namespace: Vec::new(), name: String::new() }, services),
+            stop: None,
             owner: Owner {
                 connector,
                 topic,
@@ -66,42 +73,60 @@ impl Mirror {
             due_at: has_begun.then(Instant::now),
             has_begun,
             may_have_table: has_begun,
-        };
-        (mirror, TableSink::of(TableIdent { namespace: Vec::new(), name: String::new() }, services))
+        }
     }
 
-    pub(crate) fn name(&self, table: &TableSink) -> String {
-        if table.ident.name.is_empty() { format!("of topic {}", self.owner.topic) } else { table.ident.to_string() }
+    pub(crate) fn name(&self) -> String {
+        if self.table.ident.name.is_empty() {
+            format!("of topic {}", self.owner.topic)
+        } else {
+            self.table.ident.to_string()
+        }
+    }
+
+    fn tracked(&self) -> Option<&Tracked> {
+        Some(&self.table.target.as_ref()?.link)
+    }
+
+    /// Notes that the table cannot take a record, which a later resynchronization may supersede.
+    pub(crate) fn block(&mut self, record: &SinkRecord, error: &ConnectorError) {
+        let kind = if error.kind == ErrorKind::Retriable { TableErrorKind::Transient } else { TableErrorKind::Table };
+        let cause = TableError::within(error).cloned().unwrap_or_else(|| TableError::new(kind, &error.message));
+
+        let earlier = self.stop.take().map(|stop| *stop);
+        self.stop = Some(Box::new(Stop::after(earlier, record, cause)));
+    }
+
+    /// Keeps only the key index, in case the task gets the table again.
+    pub(crate) fn retire(self, services: &Services) {
+        if let Some(target) = self.table.target {
+            services.directory.lock().remember(&self.owner.topic, target.ident.clone());
+            services.spare_indexes.lock().insert(target.uuid, (target.mapper.id_field_ids(), target.index));
+        }
     }
 
     /// Finds an existing table, so that its problems are reported while it is idle, and retries its rename.
-    pub(crate) fn resume(
-        &mut self,
-        table: &mut TableSink,
-        services: &Services,
-        assignment: &Assignment,
-    ) -> Result<(), Failure> {
+    pub(crate) fn resume(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
         if self.due_at.is_none_or(|due_at| due_at > Instant::now()) {
             return Ok(());
         }
-        if !table.exists() {
-            self.find(table, None, services, assignment)?;
+        if !self.table.exists() {
+            self.find(None, services, assignment)?;
         }
-        table.load(services, assignment)?;
+        self.table.refresh(services, assignment)?;
         self.named = None;
-        self.settle(table, services, assignment)
+        self.settle(services, assignment)
     }
 
     /// Buffers an event's operation. A record that does not fit stops this table, unless errors are tolerated.
     pub(crate) fn accept(
         &mut self,
-        table: &mut TableSink,
         event: &Event<'_>,
         slot: Slot,
         services: &Services,
         assignment: &Assignment,
     ) -> Result<(), Failure> {
-        match self.take(table, event, slot, services, assignment) {
+        match self.take(event, slot, services, assignment) {
             Err(Failure::Record(reason)) if !services.settings.tolerates_errors => {
                 Err(Failure::from(TableError::record(format!(
                     "the record at offset {} of topic {} does not fit: {reason}. To skip it, set errors.tolerance=all",
@@ -115,7 +140,6 @@ impl Mirror {
 
     fn take(
         &mut self,
-        table: &mut TableSink,
         event: &Event<'_>,
         slot: Slot,
         services: &Services,
@@ -133,24 +157,23 @@ impl Mirror {
             ))));
         }
         let shape = self.shapes.of(event)?;
-        if !table.exists() {
-            self.attach(table, &shape, services, assignment)?;
+        if !self.table.exists() {
+            self.attach(&shape, services, assignment)?;
         }
-        table.load(services, assignment)?;
-        if !self.prepare(table, event, slot, &shape, services, assignment)? || event.action == Action::Announce {
+        self.table.refresh(services, assignment)?;
+        if !self.prepare(event, slot, &shape, services, assignment)? || event.action == Action::Announce {
             return Ok(());
         }
-        let Some(mut target) = table.target.take() else { return Ok(()) };
-        let effect = target.mapper.map(event, keys).map_err(Failure::from);
-        let outcome = effect.and_then(|effect| table.push(&mut target, effect, event, slot, keys, assignment));
-        table.target = Some(target);
-        outcome
+
+        self.table.with_target(|table, target| {
+            let effect = target.mapper.map(event, keys)?;
+            table.push(target, effect, event, slot, keys, assignment)
+        })
     }
 
     /// Commits the transitions that an event needs, and sets the mapper up for it. Returns whether it is to be written.
     fn prepare(
         &mut self,
-        table: &mut TableSink,
         event: &Event<'_>,
         slot: Slot,
         shape: &Arc<Shape>,
@@ -159,11 +182,11 @@ impl Mirror {
     ) -> Result<bool, Failure> {
         let (record, keys) = (event.record, &services.settings.keys);
         for _ in 0..MAX_STEPS {
-            self.settle(table, services, assignment)?;
-            let Some(tracked) = tracked(table) else { return Ok(false) };
+            self.settle(services, assignment)?;
+            let Some(tracked) = self.tracked() else { return Ok(false) };
             let (step, generation) =
                 (Follower::of(&tracked.state).step(std::slice::from_ref(&record.unpack())), tracked.generation);
-            if matches!(step, Step::Skip) || table.has_record(record, slot, assignment)? {
+            if matches!(step, Step::Skip) || self.table.has_record(record, slot, assignment)? {
                 return Ok(false);
             }
             let is_bound =
@@ -172,23 +195,25 @@ impl Mirror {
                 return Ok(true);
             }
             // The end of a resynchronization reads its rows.
-            if matches!(step, Step::End(_)) && table.buffered_records() > 0 {
-                table.commit(services, assignment)?;
+            if matches!(step, Step::End(_)) && self.table.buffered_records() > 0 {
+                self.table.commit(services, assignment)?;
                 continue;
             }
-            let Some(target) = table.target.as_deref_mut() else { return Ok(false) };
+            let Some(target) = self.table.target.as_deref_mut() else { return Ok(false) };
             let (next, metadata) = (target.cursors.get(&slot).map(|it| it.next), target.reload(services, assignment)?);
             let has_moved = target.cursors.get(&slot).map(|cursor| cursor.next) != next;
-            let Some(tracked) = target.mirror.as_ref().filter(|it| it.generation == generation && !has_moved) else {
+            if target.link.generation != generation || has_moved {
                 continue;
-            };
-            match Current::new(target, &metadata, keys)?.next(step, (slot, record.offset()), shape, services)? {
-                Some(_) if !target.buffer.operations.is_empty() => drop(table.commit(services, assignment)?),
+            }
+
+            match Planner::new(target, &metadata, keys)?.next(step, (slot, record.offset()), shape, services)? {
+                Some(_) if !target.buffer.operations.is_empty() => drop(self.table.commit(services, assignment)?),
                 Some(transition) => {
                     transition.commit(target, &metadata, Some((slot, record.offset())), services, assignment)?;
                 }
                 None => {
-                    let names = tracked.state.active().map(|layout| layout.names(shape, target.mapper.schema(), keys));
+                    let layout = target.link.state.active();
+                    let names = layout.map(|layout| layout.names(shape, target.mapper.schema(), keys));
                     target.mapper.set_names(names.unwrap_or_default());
                     self.bound = Some((Arc::clone(shape), generation));
                     return Ok(true);
@@ -202,8 +227,8 @@ impl Mirror {
     }
 
     /// After a change of the table's state, reports its warning and gives it its source's name.
-    fn settle(&mut self, table: &mut TableSink, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
-        let Some(tracked) = tracked(table) else {
+    fn settle(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let Some(tracked) = self.tracked() else {
             self.due_at = None;
             return Ok(());
         };
@@ -215,16 +240,17 @@ impl Mirror {
             .as_ref()
             .map(|(schema, name)| table_name(&services.settings.routing, &self.owner.topic, schema, name));
         let mut obstacle = None;
-        if let Some(wanted) = wanted.filter(|wanted| *wanted != table.ident) {
-            table.commit(services, assignment)?;
-            let Some(target) = table.target.as_deref_mut().filter(|target| target.buffer.operations.is_empty()) else {
+        if let Some(wanted) = wanted.filter(|wanted| *wanted != self.table.ident) {
+            self.table.commit(services, assignment)?;
+            let Some(target) = self.table.target.as_deref_mut().filter(|target| target.buffer.operations.is_empty())
+            else {
                 return Err(ConnectorError::retriable("it is renamed once its records are committed").into());
             };
             match rename::rename(target, &wanted, services, assignment) {
-                Ok(None) => table.ident = wanted,
+                Ok(None) => self.table.ident = wanted,
                 // Stopping could block a later rename in this topic that the name's holder is waiting for.
                 Ok(Some(reason)) => {
-                    let (name, topic) = (&table.ident, &self.owner.topic);
+                    let (name, topic) = (&self.table.ident, &self.owner.topic);
                     obstacle = Some(format!(
                         "table {name} has the rows of topic {topic}, and cannot take the name {wanted} yet: {reason}, or \
                          change iceberg.tables.name-template"
@@ -232,32 +258,26 @@ impl Mirror {
                 }
                 Err(failure) => {
                     services.directory.lock().outdate(&self.owner.topic);
-                    (table.target, self.due_at) = (None, Some(Instant::now()));
+                    (self.table.target, self.due_at) = (None, Some(Instant::now()));
                     return Err(failure);
                 }
             }
         }
         self.due_at = obstacle.as_ref().map(|_| Instant::now() + RENAME_INTERVAL);
-        self.named = self::tracked(table).map(|tracked| tracked.generation);
+        self.named = self.tracked().map(|tracked| tracked.generation);
         let (name, topic) = (source.map(|(schema, name)| format!("{schema}.{name}")), &self.owner.topic);
         let obstacle = obstacle
             .zip(name.as_ref())
             .map(|(text, name)| Diagnostic::degraded(text).with_kind(NAME_TAKEN).with_table(name).with_topic(topic));
         for (subject, note) in [("name", obstacle), ("standing", discrepancies.diagnostic(topic, name.as_deref()))] {
-            table.notes.remove(subject);
-            table.notes.extend(note.map(|note| (subject, note)));
+            self.table.notes.remove(subject);
+            self.table.notes.extend(note.map(|note| (subject, note)));
         }
         Ok(())
     }
 
     /// Opens the table that the topic has fed before, if there is one.
-    fn find(
-        &mut self,
-        table: &mut TableSink,
-        hint: Option<&TableIdent>,
-        services: &Services,
-        assignment: &Assignment,
-    ) -> Result<(), Failure> {
+    fn find(&mut self, hint: Option<&TableIdent>, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
         let found = {
             let mut directory = services.directory.lock();
             let guess = guessed_name(&services.settings.routing, &self.owner.topic);
@@ -268,25 +288,25 @@ impl Mirror {
                 Err(error) if directory.is_unlistable() && hint.is_none() => {
                     let topic = &self.owner.topic;
                     let text = format!("the table of topic {topic} is not maintained until its next change: {error}");
-                    table.notes.insert(UNLISTED, Diagnostic::note(text).with_topic(topic));
+                    self.table.notes.insert(UNLISTED, Diagnostic::note(text).with_topic(topic));
                     None
                 }
                 found => found?,
             }
         };
         let Some((ident, loaded)) = found else { return Ok(()) };
-        table.ident = ident;
-        self.open(table, loaded, None, services, assignment)?;
-        let completed = table.target.as_ref().map_or(Ok(()), |target| rename::complete(target, &*services.catalog));
+        self.table.ident = ident;
+        self.open(loaded, None, services, assignment)?;
+        let completed =
+            self.table.target.as_ref().map_or(Ok(()), |target| rename::complete(target, &*services.catalog));
         completed.map_err(|error| {
-            table.target = None;
+            self.table.target = None;
             ConnectorError::retriable(format!("its rename could not be completed: {error}")).into()
         })
     }
 
     fn open(
         &mut self,
-        table: &mut TableSink,
         loaded: LoadedTable,
         replaced: Option<Owner>,
         services: &Services,
@@ -294,35 +314,30 @@ impl Mirror {
     ) -> Result<(), Failure> {
         (self.bound, self.named) = (None, None);
         self.may_have_table = true;
-        table.notes.remove(UNLISTED);
+        self.table.notes.remove(UNLISTED);
         let tracked = Tracked::new(self.owner.clone(), replaced);
-        table.adopt(loaded, Some(tracked), services, assignment)
+        self.table.adopt(loaded, tracked, services, assignment)
     }
 
     /// Opens the topic's table, adopts the one with the source's name, or creates it.
-    fn attach(
-        &mut self,
-        table: &mut TableSink,
-        shape: &Shape,
-        services: &Services,
-        assignment: &Assignment,
-    ) -> Result<(), Failure> {
+    fn attach(&mut self, shape: &Shape, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
         let (settings, description) = (&services.settings, &shape.description);
         let wanted = table_name(&settings.routing, &self.owner.topic, &description.schema, &description.name);
-        table.ident = wanted.clone();
-        self.find(table, Some(&wanted), services, assignment)?;
-        if table.exists() {
+        self.table.ident = wanted.clone();
+        self.find(Some(&wanted), services, assignment)?;
+        if self.table.exists() {
             return Ok(());
         }
-        table.settings = settings.table(&wanted.to_string()).clone();
-        let mut loaded = self.load_or_create(table, shape, services)?;
+        self.table.settings = settings.table(&wanted.to_string()).clone();
+        let mut loaded = self.load_or_create(shape, services)?;
         let other = |loaded: &LoadedTable| {
             State::read(&loaded.metadata).map(|state| state.map(|it| it.owner).filter(|it| !it.is(&self.owner)))
         };
         // In a backlog, either topic may have a rename ahead that frees the name. Until then, `settle` reports it.
         if other(&loaded)?.is_some_and(|it| it.connector == self.owner.connector && it.topic != self.owner.topic) {
-            table.ident.name = format!("{}_levada_{:08x}", wanted.name, xxh3_64(self.owner.topic.as_bytes()) as u32);
-            loaded = self.load_or_create(table, shape, services)?;
+            self.table.ident.name =
+                format!("{}_levada_{:08x}", wanted.name, xxh3_64(self.owner.topic.as_bytes()) as u32);
+            loaded = self.load_or_create(shape, services)?;
         }
         let replaced = other(&loaded)?;
         let is_foreign = |it: &Owner| !it.has_names_of(&self.owner) || it.mirror_id != self.owner.mirror_id;
@@ -336,7 +351,7 @@ impl Mirror {
                 .with_remedy(Remedy::set("If that connector was removed, run", connector, &[(key, "true")]))
                 .into());
         }
-        let (branch, properties) = (&table.settings.branch, &loaded.metadata.properties);
+        let (branch, properties) = (&self.table.settings.branch, &loaded.metadata.properties);
         let is_known = State::read(&loaded.metadata)?.is_some()
             || properties.contains_key(&offsets::key(&self.owner.connector, branch));
         let adoption = Adoption { connector, key, is_allowed: settings.keys.takes_over };
@@ -345,12 +360,12 @@ impl Mirror {
         {
             return Err(objection.into());
         }
-        self.open(table, loaded, replaced, services, assignment)
+        self.open(loaded, replaced, services, assignment)
     }
 
-    fn load_or_create(&self, table: &TableSink, shape: &Shape, services: &Services) -> Result<LoadedTable, Failure> {
+    fn load_or_create(&self, shape: &Shape, services: &Services) -> Result<LoadedTable, Failure> {
         let keys = &services.settings.keys;
-        match services.catalog.load_table(&table.ident) {
+        match services.catalog.load_table(&self.table.ident) {
             Err(CatalogError::NotFound(_)) if keys.auto_create => {}
             Err(CatalogError::NotFound(_)) => {
                 let reason = "it does not exist; create it, or set iceberg.tables.auto-create-enabled=true";
@@ -361,19 +376,15 @@ impl Mirror {
         let rules = Rules { keys, is_created: true, is_empty: true, last_field_id: 0 };
         let followed = Layout::follow(None, &Schema::default(), shape, rules);
         let schema = followed.map_err(|reason| TableError::record(reason.to_string()))?.schema;
-        let spec = schema::partition_spec(&schema, keys, &table.settings)?;
-        let mut properties = services.settings.create_properties.clone();
-        default_properties(&mut properties);
+        let spec = schema::partition_spec(&schema, keys, &self.table.settings)?;
+        let mut new = creation::definition((schema, spec), services);
+
         // The catalog may assign other field ids, so the layout is stored with the first commit.
         let mut state = State { owner: self.owner.clone(), is_created: true, ..State::default() };
         if self.has_begun {
             state.discrepancies.warn(Warning::CreatedLate);
         }
-        properties.extend([state.property()]);
-        table.create_in_catalog(&NewTable { schema, spec, properties }, services)
+        new.properties.extend([state.property()]);
+        creation::create(&self.table.ident, &new, services)
     }
-}
-
-fn tracked(table: &TableSink) -> Option<&Tracked> {
-    table.target.as_ref()?.mirror.as_ref()
 }

@@ -1,11 +1,6 @@
 //! Plans the [`Transition`]s with which a mirrored table follows its source: a new schema, and the beginning and the end
 //! of a resynchronization. Each stores the table's state and its offsets.
 
-use super::{
-    Services,
-    target::{Target, loaded},
-    transition::{Rows, Transition},
-};
 use crate::{
     assignment::{Assignment, Slot},
     config::Keys,
@@ -13,6 +8,11 @@ use crate::{
     index::count_missing,
     mirror::{Followed, Layout, Resyncing, Rules, Shape, State, Tracked},
     staging::{RESYNC_BRANCH, Staging},
+    table::{
+        Services,
+        target::{Target, loaded},
+        transition::{Rows, Transition},
+    },
 };
 use levada_connector_api::ConnectorError;
 use levada_iceberg::{Error, MAIN_BRANCH, Schema, Table, TableMetadata};
@@ -31,21 +31,24 @@ pub(super) struct StateChange {
     consumes: bool,
 }
 
-/// A table that was just loaded.
-pub(super) struct Current<'a> {
+/// Plans for a table that was just loaded.
+pub(super) struct Planner<'a> {
     /// As the catalog has it.
     metadata: &'a TableMetadata,
     /// With the schema that records are written in.
     table: &'a Table,
     tracked: &'a Tracked,
-    target: &'a Target,
+    target: &'a Target<Tracked>,
     keys: &'a Keys,
 }
 
-impl<'a> Current<'a> {
-    pub(super) fn new(target: &'a Target, metadata: &'a TableMetadata, keys: &'a Keys) -> Result<Self, Failure> {
-        let tracked = target.mirror.as_ref().ok_or_else(|| ConnectorError::fatal("it is not mirrored"))?;
-        Ok(Self { metadata, table: loaded(target.table.as_ref())?, tracked, target, keys })
+impl<'a> Planner<'a> {
+    pub(super) fn new(
+        target: &'a Target<Tracked>,
+        metadata: &'a TableMetadata,
+        keys: &'a Keys,
+    ) -> Result<Self, Failure> {
+        Ok(Self { metadata, table: loaded(target.table.as_ref())?, tracked: &target.link, target, keys })
     }
 
     /// A transition that changes only the state.
@@ -256,7 +259,7 @@ impl StateChange {
     /// buffer must be empty.
     pub(super) fn commit(
         self,
-        target: &mut Target,
+        target: &mut Target<Tracked>,
         metadata: &TableMetadata,
         record: Option<(Slot, i64)>,
         services: &Services,

@@ -3,16 +3,16 @@
 //! A history that was deleted gets the changes that its topic still has. This waits for the table's next record. A history
 //! whose source table is gone gets none, and so stays deleted.
 
+use super::{Services, sink::TableSink, target::Link};
 use crate::{
     assignment::{Assignment, Owned, Slot},
     kinds::HISTORY_FILES_LOST,
-    table::{Services, TableSink},
 };
 use levada_connector_api::{Diagnostic, Result, extension::Extension};
 use levada_table_format::calls::FindReplayStart;
 
 /// What a history gets back.
-pub(crate) struct Replay {
+pub(super) struct Replay {
     /// The offset from which its topic is read again.
     pub start_offset: i64,
     /// Set if it had earlier changes.
@@ -21,8 +21,8 @@ pub(crate) struct Replay {
 
 /// `None` unless the sink has written the partition before, and the loaded table has nothing of it. `offset` is that of
 /// the table's next record.
-pub(crate) fn find(
-    table: &TableSink,
+pub(super) fn find(
+    table: &TableSink<impl Link>,
     (slot, owned): (Slot, &Owned),
     offset: i64,
     services: &Services,

@@ -4,12 +4,17 @@
 //! One value can turn a decimal column into text. A refill would then reach every consumer of the topic, so the table
 //! converts its own rows instead.
 
-use super::{
-    Services, now_ms,
-    target::{Target, loaded},
-    transition::{self, Rows, Transition},
+use super::link::{LogMode, LogTarget};
+use crate::{
+    assignment::Assignment,
+    error::Failure,
+    row::replacement,
+    table::{
+        Services, now_ms,
+        target::loaded,
+        transition::{self, Rows, Transition},
+    },
 };
-use crate::{assignment::Assignment, config::Mode, current, error::Failure, row::replacement};
 use levada_connector_api::{ConnectorError, Value};
 use levada_iceberg::{Change, DataFile, Field, Schema, Table, TableMetadata, Type, new_snapshot_id};
 use levada_java_compat::decimal;
@@ -17,7 +22,7 @@ use levada_java_compat::decimal;
 const ROWS_PER_REPORT: usize = 1 << 16;
 
 /// A new schema.
-pub(super) struct Alteration {
+pub(crate) struct Alteration {
     pub schema: Schema,
     /// The indexes of the columns that get the text of a former one.
     conversions: Vec<(usize, Field)>,
@@ -27,14 +32,14 @@ pub(super) struct Alteration {
 }
 
 impl Alteration {
-    pub(super) fn new(schema: Schema) -> Self {
+    pub(crate) fn new(schema: Schema) -> Self {
         Self { schema, conversions: Vec::new(), is_complete: false }
     }
 
     /// Plans to convert the decimal columns of `stored` that have become text. A decimal does not remember its trailing
     /// zeros, so the text of one of the `id_fields` might not match later changes. A conversion drops the old column, and
     /// so omits the `kept` ones.
-    pub(super) fn convert_decimals(&mut self, stored: &Schema, id_fields: &[String], kept: &[i32]) {
+    pub(crate) fn convert_decimals(&mut self, stored: &Schema, id_fields: &[String], kept: &[i32]) {
         let fields = &mut self.schema.fields;
         let successor = |old: &Field| {
             fields
@@ -54,19 +59,22 @@ impl Alteration {
     }
 
     /// A column of `stored` whose successor has no values in the existing rows.
-    pub(super) fn emptied_column(&self, stored: &Schema) -> Option<String> {
+    pub(crate) fn emptied_column(&self, stored: &Schema) -> Option<String> {
         let kept = stored.fields.iter().filter(|old| self.schema.field(old.id).is_some());
         replacement::replaced_column(&Schema::new(kept.cloned().collect(), Vec::new()), &self.schema)
     }
 
     /// Converts the rows, and returns the commit. `metadata` is the catalog's.
-    fn prepare(self, target: &Target, metadata: &TableMetadata, services: &Services) -> Result<Transition, Failure> {
+    fn prepare<M: LogMode>(
+        self,
+        target: &LogTarget<M>,
+        metadata: &TableMetadata,
+        services: &Services,
+    ) -> Result<Transition, Failure> {
         let table = loaded(target.table.as_ref())?;
         let mut change = self.change(target, table);
-        if services.settings.keys.mode() == Mode::Current {
-            current::mark(&mut change.set_properties);
-        }
-        if let Some(refill) = &target.refill {
+        M::mark(&mut change.set_properties);
+        if let Some(refill) = &target.link.refill {
             change.set_properties.extend([refill.with_schema(metadata, &self.schema, now_ms())?.property()]);
         }
 
@@ -76,9 +84,9 @@ impl Alteration {
         Ok(Transition { schema: self.schema, rows: Rows::Keep, change })
     }
 
-    fn change(&self, target: &Target, table: &Table) -> Change {
+    fn change<M>(&self, target: &LogTarget<M>, table: &Table) -> Change {
         // Only a commit of rows may take over the offsets of another cluster.
-        let has_own_offsets = target.offsets.origin.as_ref() == target.history.as_ref().map(|history| &history.origin);
+        let has_own_offsets = target.offsets.origin.as_ref() == Some(&target.link.origin);
 
         let mut change = if self.is_complete && has_own_offsets {
             target.offsets.clone().into_change(table.metadata(), &target.offsets_key)
@@ -141,11 +149,11 @@ impl Alteration {
 }
 
 /// Commits what `plan` derives from the table's latest version, until that is nothing.
-pub(super) fn alter(
-    target: &mut Target,
+pub(crate) fn alter<M: LogMode>(
+    target: &mut LogTarget<M>,
     services: &Services,
     assignment: &Assignment,
-    plan: impl Fn(&mut Target) -> Result<Option<Alteration>, Failure>,
+    plan: impl Fn(&mut LogTarget<M>) -> Result<Option<Alteration>, Failure>,
 ) -> Result<(), Failure> {
     transition::commit_all(target, services, assignment, |target, metadata| {
         let Some(alteration) = plan(target)? else { return Ok(None) };

@@ -5,25 +5,19 @@
 //! saves that commit. Only a row may replace a column, because the table then needs its rows again.
 
 use super::{
-    Services, TableSink,
     alteration::{Alteration, alter},
-    detached,
-    history::Loss,
-    refill,
-    target::{Target, loaded},
+    definition,
+    link::{LogMode, LogSink, LogTarget},
+    loss::Loss,
+    refill, skips,
 };
 use crate::{
     announced::Announced,
     assignment::{Assignment, Owned, Slot},
-    config::{Mode, Settings},
-    current::Shape,
     error::{self, Failure, Rejection, TableGone},
     event::Event,
     kinds::EMPTY_TABLE_MISSING,
-    row::{
-        following::{self, Rules},
-        schema,
-    },
+    table::{Services, detached, target::loaded},
 };
 use levada_connector_api::{self as connect, Diagnostic, ErrorKind, Headers, SinkRecord, Value};
 use levada_iceberg::Schema;
@@ -38,10 +32,8 @@ const RETRY: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 15 });
 
 /// What the announcements after a table's last row still ask for.
 #[derive(Default)]
-pub(super) struct Announcements {
+pub(crate) struct Announcements {
     unapplied: Option<Box<Unapplied>>,
-    /// Set during a round that ends at a cut. An announcement from this offset on waits for the next.
-    pub cut_offset: Option<i64>,
     /// Whether an announcement has led to the report that the table lacks its first changes.
     has_reported_start: bool,
 }
@@ -60,17 +52,17 @@ struct Unapplied {
 
 impl Announcements {
     /// The partition and the offset of the announcements that wait for a commit.
-    pub(super) fn waiting(&self) -> Option<(Slot, i64)> {
+    pub(crate) fn waiting(&self) -> Option<(Slot, i64)> {
         let unapplied = self.unapplied.as_ref().filter(|unapplied| unapplied.failure.is_none())?;
         Some((unapplied.slot, unapplied.first_offset))
     }
 
     /// They count as one buffered record.
-    pub(super) fn count_below(&self, end_offset: Option<i64>) -> usize {
+    pub(crate) fn count_below(&self, end_offset: Option<i64>) -> usize {
         usize::from(self.waiting().is_some_and(|(_, offset)| end_offset.is_none_or(|end| offset < end)))
     }
 
-    pub(super) fn report(&self) -> Option<&Diagnostic> {
+    pub(crate) fn report(&self) -> Option<&Diagnostic> {
         self.unapplied.as_ref()?.failure.as_ref().map(|(_, report)| report)
     }
 
@@ -84,14 +76,12 @@ impl Announcements {
         self.unapplied.take_if(|unapplied| unapplied.slot == slot);
         self.has_reported_start = false;
     }
-}
 
-impl TableSink {
     /// Takes an announcement, unless the table has a later record.
-    pub(super) fn take_announcement(
+    pub(super) fn take<M: LogMode>(
         &mut self,
-        event: &Event<'_>,
-        announcement: &TableAnnouncement,
+        table: &mut LogSink<M>,
+        (event, announcement): (&Event<'_>, &TableAnnouncement),
         slot: Slot,
         services: &Services,
         assignment: &Assignment,
@@ -102,99 +92,91 @@ impl TableSink {
         let begins = RefillMark::of(event.record.headers()) == Some(RefillMark::Begin);
 
         // A table's first announcement needs no request.
-        let may_have_former = self.exists() || !owned.table_offsets.is_empty() || !description.former_fields.is_empty();
-        let follows_former = services.settings.keys.mode() == Mode::Current && may_have_former && !description.is_gone;
+        let may_have_former =
+            table.exists() || !owned.table_offsets.is_empty() || !description.former_fields.is_empty();
+        let follows_former = M::REPLACES_ROWS && may_have_former && !description.is_gone;
 
-        if (begins || follows_former) && !self.load_for_announcement((slot, owned), offset, services, assignment)? {
+        if (begins || follows_former) && !load(table, (slot, owned), offset, services, assignment)? {
             return Ok(());
         }
         if begins {
-            self.after_flush(services, assignment, |target| {
+            table.after_flush(services, assignment, |target| {
                 refill::begin_announced(target, (slot, offset), services, assignment)
             })?;
         }
         if follows_former {
-            self.take_former_columns(announcement, offset, services, assignment)?;
+            M::take_former_columns(table, announcement, offset, services, assignment)?;
         }
 
         let describes_rows = !description.is_gone && !description.is_transformed;
         let model = describes_rows.then(|| model(event, row));
-        let first_offset = self.announcements.waiting().map_or(offset, |(_, first)| first.min(offset));
-        self.announcements.unapplied = Some(Box::new(Unapplied { slot, first_offset, offset, model, failure: None }));
+        let first_offset = self.waiting().map_or(offset, |(_, first)| first.min(offset));
+        self.unapplied = Some(Box::new(Unapplied { slot, first_offset, offset, model, failure: None }));
         Ok(())
     }
 
-    /// Returns whether the announcement at `offset` concerns the table as it is now.
-    fn load_for_announcement(
+    /// Creates the table or adds its columns, if an announcement is due. The records before it must be committed.
+    pub(super) fn apply_due<M: LogMode>(
         &mut self,
-        (slot, owned): (Slot, &Owned),
-        offset: i64,
+        table: &mut LogSink<M>,
+        cut_offset: Option<i64>,
         services: &Services,
         assignment: &Assignment,
-    ) -> Result<bool, Failure> {
-        self.load(services, assignment)?;
-        let Some(target) = &self.target else { return Ok(true) };
-        if !target.lacks_record(slot, offset) || target.offsets.has_other_than(&owned.partition) {
-            return Ok(false);
-        }
+    ) -> Result<(), Failure> {
+        let is_eligible = self.count_below(cut_offset) > 0;
+        let is_due = is_eligible || self.retry_at().is_some_and(|at| at <= Instant::now());
+        let Some(mut unapplied) = self.unapplied.take_if(|_| is_due) else { return Ok(()) };
 
-        // The next commit of the group's offset removes the evidence of a skip.
-        if target.has_offset() {
-            self.check_skips(owned, services)?;
-        }
-        Ok(true)
-    }
-
-    /// Creates the table or adds its columns, if an announcement is due. The records before it must be committed.
-    pub(crate) fn apply_announced(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
-        let is_eligible = self.announcements.count_below(self.announcements.cut_offset) > 0;
-        let is_due = is_eligible || self.announcement_retry_at().is_some_and(|at| at <= Instant::now());
-        let Some(mut unapplied) = self.announcements.unapplied.take_if(|_| is_due) else { return Ok(()) };
-
-        let Err(failure) = self.apply(&unapplied, services, assignment) else { return Ok(()) };
+        let Err(failure) = self.apply(table, &unapplied, services, assignment) else { return Ok(()) };
         let outcome = if is_lasting(&failure) {
-            let error = failure.of_table(&self.ident).message;
+            let error = failure.of_table(&table.ident).message;
             let text =
                 format!("an empty or idle table could not be created or migrated, which is tried again: {error}");
             let report = Diagnostic::note(text).with_kind(EMPTY_TABLE_MISSING);
 
-            let topic = self.history_of.as_deref().unwrap_or_default();
+            let topic = assignment.get(unapplied.slot).map_or("", |owned| &owned.partition.topic);
             unapplied.failure = Some((Instant::now() + RETRY, report.with_topic(topic)));
             Ok(())
         } else {
             Err(failure)
         };
-        self.announcements.unapplied = Some(unapplied);
+        self.unapplied = Some(unapplied);
         outcome
     }
 
-    fn apply(&mut self, unapplied: &Unapplied, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+    fn apply<M: LogMode>(
+        &mut self,
+        table: &mut LogSink<M>,
+        unapplied: &Unapplied,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
         let Unapplied { slot, offset, .. } = *unapplied;
         let Some(owned) = assignment.get(slot) else { return Ok(()) };
-        if !self.load_for_announcement((slot, owned), offset, services, assignment)? {
+        if !load(table, (slot, owned), offset, services, assignment)? {
             return Ok(());
         }
-        self.check_start(owned, offset);
+        self.check_start(table, owned, offset);
 
         let Some(model) = unapplied.model.as_ref().map(Event::plain) else { return Ok(()) };
         let keys = &services.settings.keys;
-        match self.target.as_deref_mut() {
-            None if keys.auto_create => self.create_empty(&model, services, assignment),
-            Some(_) if self.is_provisional => self.create_empty(&model, services, assignment),
+        match table.target.as_deref_mut() {
+            None if keys.auto_create => definition::define_empty(table, &model, services, assignment),
+            Some(target) if target.link.is_provisional => definition::define_empty(table, &model, services, assignment),
             Some(target) if keys.evolve => add_columns(target, &model, offset, services, assignment),
             _ => Ok(()),
         }
     }
 
     /// Reports the gap of a table that has no record of its topic, because no row may follow that shows it.
-    fn check_start(&mut self, owned: &Owned, offset: i64) {
-        let target = self.target.as_deref();
-        let is_checked = self.announcements.has_reported_start || target.is_some_and(Target::has_offset);
+    fn check_start<M: LogMode>(&mut self, table: &mut LogSink<M>, owned: &Owned, offset: i64) {
+        let target = table.target.as_deref();
+        let is_checked = self.has_reported_start || target.is_some_and(LogTarget::has_offset);
         if is_checked || owned.announced.gone.is_some() {
             return;
         }
 
-        let is_empty = target.and_then(|target| target.history.as_ref()).is_none_or(|history| history.was_empty);
+        let is_empty = target.is_none_or(|target| target.link.was_empty);
         let loss = if target.and_then(|target| target.offsets.numbering).is_some_and(|numbering| numbering.end > 0) {
             Loss::Discontinuity
         } else if owned.may_lack_start() {
@@ -203,23 +185,44 @@ impl TableSink {
             return;
         };
 
-        self.notes.insert("history", loss.gap(&owned.partition.topic, &self.ident));
-        self.announcements.has_reported_start = true;
+        table.notes.insert("history", loss.gap(&owned.partition.topic, &table.ident));
+        self.has_reported_start = true;
     }
 
     /// When a failed announcement is tried again.
-    pub(crate) fn announcement_retry_at(&self) -> Option<Instant> {
-        self.announcements.unapplied.as_ref()?.failure.as_ref().map(|(at, _)| *at)
+    pub(crate) fn retry_at(&self) -> Option<Instant> {
+        self.unapplied.as_ref()?.failure.as_ref().map(|(at, _)| *at)
     }
 
     /// Adds what the table knows to the facts that the group's offset stores.
-    pub(crate) fn note_announced(&self, announced: &mut Announced) {
-        let failed = self.announcements.unapplied.as_ref().filter(|unapplied| unapplied.failure.is_some());
+    pub(crate) fn note<M: LogMode>(&self, table: &LogSink<M>, announced: &mut Announced) {
+        let failed = self.unapplied.as_ref().filter(|unapplied| unapplied.failure.is_some());
 
         announced.unapplied_offset = failed.map(|unapplied| unapplied.offset);
-        announced.is_start_known |= self.announcements.has_reported_start;
-        announced.lacks_table = !self.exists() && (announced.lacks_table || self.missing_since.is_some());
+        announced.is_start_known |= self.has_reported_start;
+        announced.lacks_table = !table.exists() && (announced.lacks_table || table.is_missing());
     }
+}
+
+/// Returns whether the announcement at `offset` concerns the table as it is now.
+fn load<M: LogMode>(
+    table: &mut LogSink<M>,
+    (slot, owned): (Slot, &Owned),
+    offset: i64,
+    services: &Services,
+    assignment: &Assignment,
+) -> Result<bool, Failure> {
+    definition::load(table, &owned.partition.topic, services, assignment)?;
+    let Some(target) = &table.target else { return Ok(true) };
+    if !target.lacks_record(slot, offset) || target.offsets.has_other_than(&owned.partition) {
+        return Ok(false);
+    }
+
+    // The next commit of the group's offset removes the evidence of a skip.
+    if target.has_offset() {
+        skips::check(table, owned, services)?;
+    }
+    Ok(true)
 }
 
 /// Whether a failure would last until a user acts. It stops no table, because no row is lost.
@@ -244,43 +247,27 @@ fn model(event: &Event<'_>, row: &Arc<connect::Schema>) -> SinkRecord {
 }
 
 /// Adds the columns of `model` that the table lacks.
-fn add_columns(
-    target: &mut Target,
+fn add_columns<M: LogMode>(
+    target: &mut LogTarget<M>,
     model: &Event<'_>,
     offset: i64,
     services: &Services,
     assignment: &Assignment,
 ) -> Result<(), Failure> {
-    let needed = |target: &Target, last_field_id| -> Result<_, Rejection> {
+    let needed = |target: &LogTarget<M>, last_field_id| -> Result<_, Rejection> {
         let stored = target.mapper.schema();
-        let evolved = evolved(stored, last_field_id, model, &services.settings)?;
+        let evolved = M::evolved(stored, last_field_id, model, &services.settings)?;
         Ok(evolved.and_then(|evolved| with_new_columns(stored, evolved)))
     };
     if needed(target, target.mapper.schema().highest_field_id())?.is_none() {
         return Ok(());
     }
 
-    target.altered_end_offset = Some(offset + 1);
+    target.link.mode.note_alteration(offset);
     alter(target, services, assignment, |target| {
         let last_field_id = loaded(target.table.as_ref())?.metadata().last_column_id;
         Ok(needed(target, last_field_id)?.map(Alteration::new))
     })
-}
-
-/// The schema that a record like `model` would give the table.
-fn evolved(
-    stored: &Schema,
-    last_field_id: i32,
-    model: &Event<'_>,
-    settings: &Settings,
-) -> Result<Option<Schema>, Rejection> {
-    let keys = &settings.keys;
-    if keys.mode() != Mode::Current {
-        return schema::evolve(stored, last_field_id, model.row, keys);
-    }
-
-    let old_row = Shape::of(model, settings)?.old_row(settings);
-    following::follow(stored, model.row, Rules { keys, old_row, is_empty: false, kept: &[], last_field_id })
 }
 
 /// `stored` with the columns that only `evolved` has, in their places. `None` if there are none.

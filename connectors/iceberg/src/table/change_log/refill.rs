@@ -10,33 +10,25 @@
 //! A record with a column's new type can come before both. It leaves the earlier rows without values, so it
 //! opens the refill itself, and the sink reports a gap that requests it.
 
-use super::{
-    Services, TableSink,
-    history::History,
-    now_ms,
-    target::{Target, loaded},
-    transition::{self, Rows, Transition},
-};
+use super::link::{LogMode, LogSink, LogTarget};
 use crate::{
     assignment::{Assignment, Slot},
-    config::Mode,
     current,
     error::Failure,
     event::{Action, Event},
     offsets::Offsets,
     refill::{self, Refill},
     staging::{RESYNC_BRANCH, Staging},
+    table::{
+        Services, now_ms,
+        target::loaded,
+        transition::{self, Rows, Transition},
+    },
 };
 use levada_connector_api::extension::Extension;
 use levada_iceberg::{MAIN_BRANCH, Maintenance, TableMetadata};
-use levada_table_format::{
-    calls::HasOpenGap,
-    records::{OpenRefill, RefillMark},
-};
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use levada_table_format::calls::HasOpenGap;
+use std::{collections::BTreeMap, time::Instant};
 
 /// Begins the properties that Nessie adds to a table. It has branches only of the whole catalog.
 const NESSIE_PROPERTIES: &str = "nessie.";
@@ -52,110 +44,76 @@ enum Ending {
     Early,
 }
 
-impl TableSink {
-    /// Takes a record of `preset=changes`, unless the table has it already.
-    pub(super) fn take_change(
-        &mut self,
-        event: &Event<'_>,
-        slot: Slot,
-        services: &Services,
-        assignment: &Assignment,
-    ) -> Result<(), Failure> {
-        let offset = event.record.offset();
-        let is_new = !self.has_record(event.record, slot, assignment)?;
-
-        match RefillMark::of(event.record.headers()) {
-            Some(_) if !is_new => Ok(()),
-            Some(RefillMark::Begin) => {
-                self.after_flush(services, assignment, |target| begin(target, (slot, offset), services, assignment))?;
-                self.take(event, slot, services, assignment)
-            }
-            Some(RefillMark::End(_)) if !self.is_staging() => Ok(()),
-            Some(RefillMark::End(_)) => self.after_flush(services, assignment, |target| {
-                // A replay also brings the ends of earlier refills.
-                let is_own = |target: &Target| {
-                    let is_begun = |refill: &Refill| !refill.awaits_truncation && refill.staging.offset < offset;
-                    target.refill.as_ref().is_some_and(is_begun) && target.lacks_record(slot, offset)
-                };
-                publish(target, Ending::Marker(offset), services, assignment, is_own)
-            }),
-            None if event.action == Action::Announce => Ok(()),
-            None => {
-                if is_new {
-                    self.take(event, slot, services, assignment)?;
-                }
-                self.end_at_truncation(event, slot, services, assignment)
-            }
-        }
+/// Publishes the refill that the end marker at `offset` ends, if there is one.
+pub(super) fn end_at_marker<M: LogMode>(
+    table: &mut LogSink<M>,
+    (slot, offset): (Slot, i64),
+    services: &Services,
+    assignment: &Assignment,
+) -> Result<(), Failure> {
+    if !table.is_staging() {
+        return Ok(());
     }
 
-    /// Ends a refill at a truncation without a mark, which empties the table at once. It is published with what precedes
-    /// it, so a history loses no change.
-    fn end_at_truncation(
-        &mut self,
-        event: &Event<'_>,
-        slot: Slot,
-        services: &Services,
-        assignment: &Assignment,
-    ) -> Result<(), Failure> {
-        if !self.is_staging() || !matches!(current::action(event.row, &services.settings, &mut 0), Ok(Action::Truncate))
-        {
-            return Ok(());
-        }
+    // A replay also brings the ends of earlier refills.
+    let is_own = |target: &LogTarget<M>| {
+        let is_begun = |refill: &Refill| !refill.awaits_truncation && refill.staging.offset < offset;
+        target.link.refill.as_ref().is_some_and(is_begun) && target.lacks_record(slot, offset)
+    };
+    table.after_flush(services, assignment, |target| {
+        publish(target, Ending::Marker(offset), services, assignment, is_own)
+    })
+}
 
-        let end_offset = event.record.offset() + 1;
-        let is_last = |target: &Target| target.cursors.get(&slot).is_some_and(|cursor| cursor.next == end_offset);
-        if !self.target.as_deref().is_some_and(is_last) {
-            return Ok(());
-        }
-        self.after_flush(services, assignment, |target| {
-            publish(target, Ending::Truncation, services, assignment, is_last)
-        })
+/// Ends a refill at a truncation without a mark, which empties the table at once. It is published with what precedes
+/// it, so a history loses no change.
+#[inline]
+pub(super) fn end_at_truncation<M: LogMode>(
+    table: &mut LogSink<M>,
+    event: &Event<'_>,
+    slot: Slot,
+    services: &Services,
+    assignment: &Assignment,
+) -> Result<(), Failure> {
+    if !table.is_staging() || !matches!(current::action(event.row, &services.settings, &mut 0), Ok(Action::Truncate)) {
+        return Ok(());
     }
 
-    /// Whether the table's new rows are out of its readers' sight.
-    pub(crate) fn is_staging(&self) -> bool {
-        self.target.as_ref().is_some_and(|target| target.is_staging())
+    let end_offset = event.record.offset() + 1;
+    let is_last = |target: &LogTarget<M>| target.cursors.get(&slot).is_some_and(|cursor| cursor.next == end_offset);
+    if !table.target.as_deref().is_some_and(is_last) {
+        return Ok(());
     }
+    table.after_flush(services, assignment, |target| publish(target, Ending::Truncation, services, assignment, is_last))
+}
 
-    /// The refill whose end the table's readers wait for.
-    pub(crate) fn open_refill(&self) -> Option<OpenRefill> {
-        Some(OpenRefill(self.target.as_ref()?.refill.as_ref()?.staging.offset))
-    }
+/// Whether a refill waits for a truncation that nobody is going to request, because its gap was dismissed or has ended
+/// otherwise. The worker must have the table's notes.
+pub(super) fn awaits_truncation_in_vain<M: LogMode>(target: &LogTarget<M>, services: &Services) -> bool {
+    let awaits_truncation = target.link.refill.as_ref().is_some_and(|refill| refill.awaits_truncation);
+    let is_reported = target.link.unreported.is_none() && !target.link.mode.has_unreported_loss();
 
-    /// Whether a refill keeps values that have to be erased within `limit`.
-    pub(crate) fn delays_erasure(&self, limit: Duration) -> bool {
-        let refill = self.target.as_ref().and_then(|target| target.refill.as_ref());
-        refill.is_some_and(|refill| refill.delays_erasure(limit, now_ms()))
-    }
+    awaits_truncation && is_reported && has_open_gap(&target.link.topic, services) == Some(false)
+}
 
-    /// Whether a refill waits for a truncation that nobody is going to request, because its gap was dismissed or has
-    /// ended otherwise. The worker must have the table's notes.
-    pub(crate) fn awaits_truncation_in_vain(&self, services: &Services) -> bool {
-        let Some(target) = self.target.as_deref() else { return false };
-        let awaits_truncation = target.refill.as_ref().is_some_and(|refill| refill.awaits_truncation);
-        let is_reported = target.unreported_loss.is_none() && !target.history.iter().any(History::has_unreported_loss);
-
-        awaits_truncation && is_reported && has_open_gap(target, services) == Some(false)
-    }
-
-    /// Publishes the committed part of a refill. Its remaining rows become visible as they arrive.
-    pub(crate) fn publish_early(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
-        let Some(target) = self.target.as_deref_mut() else { return Ok(()) };
-
-        publish(target, Ending::Early, services, assignment, |_| true)
-    }
+/// Publishes the committed part of a refill. Its remaining rows become visible as they arrive.
+pub(super) fn publish_early<M: LogMode>(
+    target: &mut LogTarget<M>,
+    services: &Services,
+    assignment: &Assignment,
+) -> Result<(), Failure> {
+    publish(target, Ending::Early, services, assignment, |_| true)
 }
 
 /// Moves the table's writes to the resynchronization branch, for the truncation at `offset`.
-fn begin(
-    target: &mut Target,
+pub(super) fn begin<M: LogMode>(
+    target: &mut LogTarget<M>,
     (slot, offset): (Slot, i64),
     services: &Services,
     assignment: &Assignment,
 ) -> Result<(), Failure> {
     let Some(owned) = assignment.get(slot) else { return Ok(()) };
-    let supersedes_rows = target.is_staging() && services.settings.keys.mode() == Mode::Current;
+    let supersedes_rows = target.is_staging() && M::REPLACES_ROWS;
 
     transition::commit_all(target, services, assignment, |target, metadata| {
         // The record of another topic is going to be rejected.
@@ -164,7 +122,7 @@ fn begin(
         }
 
         let schema = loaded(target.table.as_ref())?.metadata().schema()?.clone();
-        let (refill, rows) = match target.refill.clone() {
+        let (refill, rows) = match target.link.refill.clone() {
             Some(open) if open.staging.offset == offset && !open.has_earlier_rows() => return Ok(None),
             // A history keeps the rows of an unfinished refill as changes.
             Some(open) => {
@@ -180,7 +138,7 @@ fn begin(
 
         // The truncation makes up for what another cluster has written.
         let mut offsets = target.offsets.clone();
-        offsets.origin = target.history.as_ref().map(|history| history.origin.clone());
+        offsets.origin = Some(target.link.origin.clone());
 
         let mut change = offsets.into_change(metadata, &target.offsets_key);
         change.set_properties.extend([refill.property()]);
@@ -195,14 +153,14 @@ fn begin(
 
 /// Keeps the published rows as they are, before the record at `offset` replaces one of their columns. The buffer must be
 /// empty.
-pub(super) fn anticipate(
-    target: &mut Target,
+pub(crate) fn anticipate<M: LogMode>(
+    target: &mut LogTarget<M>,
     offset: i64,
     services: &Services,
     assignment: &Assignment,
 ) -> Result<(), Failure> {
     // Without that call, nothing would end the wait after a dismissal.
-    if target.is_staging() || has_open_gap(target, services).is_none() {
+    if target.is_staging() || has_open_gap(&target.link.topic, services).is_none() {
         return Ok(());
     }
 
@@ -211,25 +169,25 @@ pub(super) fn anticipate(
     let outdated_since_ms = Some(now_ms().saturating_sub(used_ms));
 
     transition::commit_all(target, services, assignment, |target, metadata| {
-        let Some((refill, rows)) = on_published_rows(target, metadata, offset, services)? else { return Ok(None) };
+        let Some((refill, rows)) = on_published_rows(target, metadata, offset)? else { return Ok(None) };
         storing(&Refill { awaits_truncation: true, outdated_since_ms, ..refill }, rows, target, metadata).map(Some)
     })
 }
 
 /// Keeps the published rows as they are from the announcement at `offset` on. The buffer must be empty.
-pub(super) fn begin_announced(
-    target: &mut Target,
+pub(super) fn begin_announced<M: LogMode>(
+    target: &mut LogTarget<M>,
     (slot, offset): (Slot, i64),
     services: &Services,
     assignment: &Assignment,
 ) -> Result<(), Failure> {
     transition::commit_all(target, services, assignment, |target, metadata| {
-        let begun = match target.refill.clone() {
+        let begun = match target.link.refill.clone() {
             _ if !target.lacks_record(slot, offset) => None,
             // The source now ends the wait, also after a dismissal.
             Some(open) if open.awaits_truncation => Some((Refill { awaits_truncation: false, ..open }, Rows::Keep)),
             Some(_) => None,
-            None => on_published_rows(target, metadata, offset, services)?,
+            None => on_published_rows(target, metadata, offset)?,
         };
         let Some((refill, rows)) = begun else { return Ok(None) };
 
@@ -239,14 +197,13 @@ pub(super) fn begin_announced(
 }
 
 /// A new refill that takes the records from `offset` on without a truncation. `None` if the table cannot have one.
-fn on_published_rows(
-    target: &Target,
+fn on_published_rows<M: LogMode>(
+    target: &LogTarget<M>,
     metadata: &TableMetadata,
     offset: i64,
-    services: &Services,
 ) -> Result<Option<(Refill, Rows)>, Failure> {
     let branch = target.published_branch.clone();
-    let rows = if services.settings.keys.mode() == Mode::History { Rows::Begin } else { Rows::Fork };
+    let rows = if M::REPLACES_ROWS { Rows::Fork } else { Rows::Begin };
     let can_fork = branch == MAIN_BRANCH && metadata.head(RESYNC_BRANCH).is_none();
 
     // A table without an offset is being taken over, and could not be published.
@@ -259,7 +216,12 @@ fn on_published_rows(
 }
 
 /// The commit that stores a refill, and keeps the columns.
-fn storing(refill: &Refill, rows: Rows, target: &Target, metadata: &TableMetadata) -> Result<Transition, Failure> {
+fn storing<M>(
+    refill: &Refill,
+    rows: Rows,
+    target: &LogTarget<M>,
+    metadata: &TableMetadata,
+) -> Result<Transition, Failure> {
     let schema = loaded(target.table.as_ref())?.metadata().schema()?.clone();
 
     let mut change = target.offsets.clone().into_change(metadata, &target.offsets_key);
@@ -268,14 +230,14 @@ fn storing(refill: &Refill, rows: Rows, target: &Target, metadata: &TableMetadat
 }
 
 /// `None` if the worker does not say.
-fn has_open_gap(target: &Target, services: &Services) -> Option<bool> {
-    let request = HasOpenGap { topic: target.only_topic()?.to_owned() };
+fn has_open_gap(topic: &str, services: &Services) -> Option<bool> {
+    let request = HasOpenGap { topic: topic.to_owned() };
     request.call(|name, request| services.context.extension(name, request)).ok()?
 }
 
 /// Deletes the files of an unfinished refill before the next one needs their space. After a failure, they are left to
 /// the table's maintenance.
-fn delete_superseded(target: &Target, services: &Services) {
+fn delete_superseded<M>(target: &LogTarget<M>, services: &Services) {
     let Some(mut table) = target.table.clone().filter(|_| services.settings.deletes_files()) else { return };
 
     let turn = target.turns.lock();
@@ -312,12 +274,12 @@ fn can_stage(metadata: &TableMetadata, branch: &str) -> bool {
 }
 
 /// Gives readers the staged rows, provided that this `is_due` after a load.
-fn publish(
-    target: &mut Target,
+fn publish<M: LogMode>(
+    target: &mut LogTarget<M>,
     ending: Ending,
     services: &Services,
     assignment: &Assignment,
-    is_due: impl Fn(&Target) -> bool,
+    is_due: impl Fn(&LogTarget<M>) -> bool,
 ) -> Result<(), Failure> {
     transition::commit_all(target, services, assignment, |target, metadata| {
         // Without an offset, the staged rows are those of a former topic or of another cluster.
@@ -328,13 +290,11 @@ fn publish(
         let mut change = with_marker(&target.offsets, ending).into_change(metadata, &target.offsets_key);
         change.remove_properties.push(refill::PROPERTY.to_owned());
 
-        let rows = if services.settings.keys.mode() == Mode::History { Rows::Append } else { Rows::Publish };
-        let has_truncation = ending == Ending::Truncation || target.refill.as_ref().is_some_and(|it| !it.is_announced);
-        if let Some(history) = target.history.as_mut().filter(|_| rows == Rows::Append && has_truncation) {
-            // A missing file fails every query of a history. From the truncation on, no current row depends on it.
-            change.removed = table.missing_files(&target.published_branch)?;
-            history.note_lost_files(&change.removed, &target.ident);
+        if ending == Ending::Truncation || target.link.refill.as_ref().is_some_and(|refill| !refill.is_announced) {
+            M::complete_refill(target, &mut change)?;
         }
+
+        let rows = if M::REPLACES_ROWS { Rows::Publish } else { Rows::Append };
         Ok(Some(Transition { schema, rows, change }))
     })?;
 
