@@ -87,7 +87,7 @@ fn a_refill_covers_a_later_report_only_of_the_same_start() {
     let adopted = |first_rows| {
         let mut refill = refill.clone();
         adopt_gaps(&mut refill, &sink, &first_rows);
-        Vec::from_iter(refill.gaps.into_keys())
+        refill.gaps.into_keys().collect::<Vec<_>>()
     };
     assert_eq!(adopted([].into()), ["of task", "of worker"]);
     assert_eq!(adopted([("t".to_owned(), Some(8))].into()), ["after announcement", "of task", "of worker"]);
