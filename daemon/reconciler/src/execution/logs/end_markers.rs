@@ -3,7 +3,10 @@
 //!
 //! A marker is followed as a [`Refill`] without rows. That is stored before the marker is requested, and so outlives a crash.
 
-use crate::{execution::turn::Turn, planning::Consumers};
+use crate::{
+    execution::turn::Turn,
+    planning::{Consumers, CopyFacts},
+};
 use levada_status::{
     MAX_RECORDED_TABLES,
     repairs::{Refill, RefillStage, RefilledTable},
@@ -24,10 +27,13 @@ pub(crate) fn is_unwritten(refill: &Refill) -> bool {
     refill.run == RUN
 }
 
-/// The logs that lack only a table's marker. Any other one is reported until its own repair, which follows the marker.
-fn corrected_logs(consumers: &Consumers<'_>, record: &TableRecord) -> impl Iterator<Item = String> + use<> {
+/// The logs whose marker is followed. A halted one that lacks changes is reported until its own repair, which follows the
+/// marker.
+fn followed_logs(consumers: &Consumers<'_>, record: &TableRecord) -> impl Iterator<Item = String> + use<> {
     let facts = consumers.facts(record);
-    let names: Vec<_> = facts.logs().filter(|log| facts.awaits_marker(log)).map(|log| log.name.clone()).collect();
+    let is_followed = |log: &&CopyFacts| facts.is_withheld(log) && (log.is_writing || !facts.needs_rows(log));
+
+    let names: Vec<_> = facts.logs().filter(is_followed).map(|log| log.name.clone()).collect();
     names.into_iter()
 }
 
@@ -46,8 +52,7 @@ pub(crate) fn follow(turn: &mut Turn<'_>, repaired: &[&TableRecord]) {
 
     // All refills of a source share one record (invariant 9).
     let room = MAX_RECORDED_TABLES.saturating_sub(refills.iter().map(|refill| refill.tables.len()).sum());
-    let copies =
-        repaired.iter().flat_map(|record| corrected_logs(turn.consumers, record).map(move |log| (log, record)));
+    let copies = repaired.iter().flat_map(|record| followed_logs(turn.consumers, record).map(move |log| (log, record)));
 
     let mut by_sink = BTreeMap::<String, BTreeMap<_, _>>::new();
     for (log, record) in copies.take(room) {
