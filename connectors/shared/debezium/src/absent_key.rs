@@ -118,11 +118,10 @@ pub(crate) fn improbable_key(key: &Arc<Schema>) -> Option<Value> {
     Some(Value::structure(Arc::clone(key), values.into_iter().zip(&key.fields).map(or_valid).collect()))
 }
 
-/// The numbers are negative, and near the end of their range, but not at it, where sentinel rows are.
+/// The numbers are negative, and near the end of their range, but not at it, where sentinel rows are. A table may
+/// use every value of a shorter integer.
 fn improbable_value(field: &Schema) -> Option<Value> {
     Some(match (field.kind, field.name.as_deref()) {
-        (SchemaType::Int8, None) => Value::Int8(-113),
-        (SchemaType::Int16, None) => Value::Int16(-32_609),
         (SchemaType::Int32, None) => Value::Int32(-2_146_931_873),
         (SchemaType::Int64, None) => Value::Int64(-9_107_466_530_281_947_361),
         // A day of the year 1011, which every database accepts.
@@ -133,7 +132,8 @@ fn improbable_value(field: &Schema) -> Option<Value> {
         (SchemaType::Bytes, None) => Value::Bytes(Bytes::from_static(&IMPROBABLE_BYTES)),
         (SchemaType::Bytes, Some(DECIMAL)) => {
             let precision = field.parameters.get("connect.decimal.precision").and_then(|digits| digits.parse().ok());
-            let unscaled = 3 - 10_i64.pow(precision.unwrap_or(9_u32).clamp(1, 18));
+            let digits = Some(precision.unwrap_or(9_u32)).filter(|digits| *digits >= 9)?;
+            let unscaled = 3 - 10_i64.pow(digits.min(18));
             Value::Bytes(Bytes::copy_from_slice(&unscaled.to_be_bytes()))
         }
         _ => return None,

@@ -16,6 +16,7 @@ use clap_complete::ArgValueCandidates;
 use levada_client::{ClientError, PartitionReader, ReaderOptions, admin::LATEST};
 use levada_env::time::Duration;
 use levada_kafka_wire::records::Record;
+use levada_table_format::records::ANNOUNCEMENT_HEADER;
 use std::{collections::HashMap, sync::Arc};
 
 /// How long one fetch waits for records that are not there yet.
@@ -76,7 +77,7 @@ pub(crate) struct ConsumeArgs {
     pub keys_as: Option<String>,
 
     /// Decode values with a converter of the node: auto, avro, protobuf, jsonschema, long, ...; readable is auto
-    /// with decimals as numbers and times in ISO 8601 [default: raw bytes]
+    /// with decimals as numbers and times in ISO 8601. Announcements and end markers are then left out [default: raw bytes]
     #[arg(long, value_name = "FORMAT")]
     pub values_as: Option<String>,
 
@@ -189,6 +190,11 @@ fn put_matches(
     let mut count = 0;
 
     for record in records {
+        // Whoever decodes the values wants the events, and an announcement would look like a delete.
+        if arguments.values_as.is_some() && is_announcement(record) {
+            continue;
+        }
+
         let key = record.key.as_ref().map(|bytes| keys.field(bytes));
         let value = record.value.as_ref().map(|bytes| values.field(bytes));
 
@@ -221,6 +227,10 @@ fn put_matches(
         }
     }
     Ok(count)
+}
+
+fn is_announcement(record: &Record) -> bool {
+    record.value.is_none() && record.headers.iter().any(|header| header.key == ANNOUNCEMENT_HEADER)
 }
 
 fn is_wanted(arguments: &ConsumeArgs, key: Option<&Field<'_, '_>>, value: Option<&Field<'_, '_>>) -> bool {

@@ -1,4 +1,4 @@
-//! A tombstone without a key, whose header has a table's row schema. Consumers of Debezium's events skip such a record.
+//! A tombstone that deletes no row, and whose header has a table's row schema. Consumers of Debezium's events skip such a record.
 
 use super::{header_text, headers::raw_header_text, text_header};
 use crate::is_default;
@@ -6,23 +6,27 @@ use levada_connector_api::{Header, Headers, RawHeader, Schema, SchemaType};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
-const HEADER: &str = "__levada.schema";
+/// The name of the header.
+pub const ANNOUNCEMENT_HEADER: &str = "__levada.schema";
 /// Without a prefix, Connect's header converter would parse the JSON into maps and guess its types.
 const PREFIX: &str = "v1:";
 
 /// The header that announces a row schema. Defaults and documentation are left out.
 pub fn announcement(row: &Schema) -> Header {
-    text_header(HEADER, &format!("{PREFIX}{}", serde_json::to_string(&StoredSchema::of(row)).unwrap_or_default()))
+    text_header(
+        ANNOUNCEMENT_HEADER,
+        &format!("{PREFIX}{}", serde_json::to_string(&StoredSchema::of(row)).unwrap_or_default()),
+    )
 }
 
 /// The row schema that a record announces, or `None` if the record is not an announcement.
 pub fn announced_schema(headers: &Headers) -> Option<Result<Arc<Schema>, serde_json::Error>> {
-    header_text(headers, HEADER).map(parse)
+    header_text(headers, ANNOUNCEMENT_HEADER).map(parse)
 }
 
 /// As [`announced_schema`], for a record in the log.
 pub(super) fn raw_announced_schema(headers: &[RawHeader]) -> Option<Result<Arc<Schema>, serde_json::Error>> {
-    raw_header_text(headers, HEADER).map(|text| parse(&text))
+    raw_header_text(headers, ANNOUNCEMENT_HEADER).map(|text| parse(&text))
 }
 
 fn parse(text: &str) -> Result<Arc<Schema>, serde_json::Error> {
@@ -31,7 +35,7 @@ fn parse(text: &str) -> Result<Arc<Schema>, serde_json::Error> {
 
 /// Whether a record of the log only announces a schema, and so is not a row.
 pub fn is_announcement(headers: &[RawHeader]) -> bool {
-    headers.iter().any(|header| header.key.as_str() == HEADER)
+    headers.iter().any(|header| header.key.as_str() == ANNOUNCEMENT_HEADER)
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]

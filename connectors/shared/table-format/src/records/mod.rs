@@ -21,7 +21,7 @@ mod refill;
 mod resync;
 mod table_announcement;
 
-pub use announcement::{StoredSchema, announced_schema, announcement, is_announcement};
+pub use announcement::{ANNOUNCEMENT_HEADER, StoredSchema, announced_schema, announcement, is_announcement};
 pub use constants::Constants;
 pub use declared::{DeclaredType, Family, Partition};
 pub use delete_limit::{DeleteLimit, TooManyDeletes};

@@ -5,17 +5,22 @@
 //! announcement with one of the end marks follows them. A consumer that knows no marks applies the truncation, and skips
 //! the announcement.
 //!
-//! # Invariant 23
-//! During a resynchronization, readers get the previous whole table.
+//! A repair without a truncation is framed too. Its mark is on the [announcement](super::TableAnnouncement) that precedes the
+//! first wrong event, and its rows apply to the old ones.
 //!
-//! - The source frames the rows (`connectors/shared/debezium/src/refills.rs`).
-//! - Each sink keeps them out of sight until the end mark: `connectors/iceberg/src/table/refill.rs`,
-//!   `connectors/shared/file-sink/src/sink/refill.rs` and `connectors/shared/jdbc/src/sink/refills.rs`.
+//! # Invariant 23
+//! During a resynchronization, or the repair after a migration, readers get the previous whole table.
+//!
+//! - The source frames the rows (`connectors/shared/debezium/src/refills.rs`, and `announcements` beside it). The worker says when
+//!   a repair has ended (`daemon/reconciler/src/planning/repair_end.rs`).
+//! - Each sink keeps them out of sight until the end mark: `connectors/iceberg/src/table/change_log/refill.rs` and
+//!   `connectors/shared/file-sink/src/sink/refill.rs`. An SQL sink does so only after a truncation
+//!   (`connectors/shared/jdbc/src/sink/refills.rs`).
 //! - A view of files skips an unfinished refill (`daemon/views/src/refill.rs`).
 //! - The catalog does not pair the previous table with later moments of the others (invariant 24).
 //!
-//! *Exceptions:* those in `docs/reference/iceberg-tables.md` and `docs/reference/change-files.md`, such as a new mask. A
-//! reader by path or by view also gets the changes of a swapped table that precede its truncation.
+//! *Exceptions:* those in `docs/reference/table-changes.md`, `docs/reference/iceberg-tables.md` and
+//! `docs/reference/change-files.md`, such as a new mask.
 
 use super::{announcement, delete_limit::DeleteLimit, header_text, resync::ResyncMark, text_header};
 use levada_connector_api::{Header, Headers, RawHeader, Schema, SchemaType, declare_extensions};
@@ -31,8 +36,8 @@ declare_extensions! {
 /// A record's part in a refill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefillMark {
-    /// On a truncation. Readers keep the old rows until the end. It supersedes an unfinished refill, as does a truncation
-    /// without a mark, which takes effect at once.
+    /// On a truncation or an announcement. Readers keep the old rows until the end. A truncation discards the rows of an
+    /// unfinished refill, and takes effect at once if it has no mark.
     Begin,
     /// On a record without a value, whose key no row has. The records since the last truncation are the whole table.
     /// Without an unfinished refill, it means nothing. Only a target that loses its old rows for good applies the limit.
