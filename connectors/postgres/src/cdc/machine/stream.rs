@@ -42,7 +42,7 @@ use self::{
 };
 use super::{
     changes::Change,
-    command::{Channel, Command, MirrorResponse, Query, Response},
+    command::{Channel, Command, Query, Response},
     events::output::Delivery,
     now::{Now, WallTime},
     oversized,
@@ -742,19 +742,6 @@ impl Stream {
         };
         for command in commands.into_iter().rev() {
             self.commands.push_front(command);
-        }
-        Ok(())
-    }
-
-    fn mirror_responded(&mut self, response: MirrorResponse, now: Now) -> Result<()> {
-        let (Some(mirror), capture) = (&mut self.mirror, &mut self.capture) else { return Ok(()) };
-        match response {
-            MirrorResponse::Identified(present) => {
-                let Some((oid, row)) = self.relations.take_waiting() else { return Ok(()) };
-                mirror.identified(capture, oid, present.map(|table| *table), now);
-                return self.message(row.lsn, &row.message, Message::parse(&row.message)?, now);
-            }
-            MirrorResponse::Scanned(scan) => mirror.scanned(capture, scan, now),
         }
         Ok(())
     }

@@ -34,6 +34,7 @@ mod batch;
 mod boundary;
 mod chain;
 mod change_columns;
+mod closed_files;
 mod column_log;
 mod columnar;
 mod compatibility;

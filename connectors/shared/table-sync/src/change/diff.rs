@@ -11,6 +11,7 @@ use crate::{
         type_rules::TypeRules,
     },
 };
+use levada_connector_api::verify::KeyRange;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The changes between two scans of the same table. `former` has the names that other columns had earlier, under which a
@@ -253,4 +254,11 @@ fn key(table: &Table) -> String {
     }
     let name = |number: &i32| table.column(*number).map_or("an excluded column", |column| &column.name);
     format!("({})", table.key.iter().map(name).collect::<Vec<_>>().join(", "))
+}
+
+/// Notes in a table's `changes` that the loss of a partition has left the rows in the `remaining` range alone.
+pub(crate) fn limit_detachment(remaining: Option<&KeyRange>, changes: &mut [Change]) {
+    for change in changes.iter_mut().filter(|change| change.subject == ChangeSubject::DetachedPartition) {
+        change.unaffected = remaining.cloned().map(RowScope::of);
+    }
 }

@@ -9,7 +9,7 @@ use crate::{
     change::{
         Certainty::{Likely, Notice, Possible},
         Change, ChangeSubject, LogRepair, StreamEvent, Unlogged,
-        diff::{diff, is_redefined, log_changes, suspect_rewrite},
+        diff::{diff, is_redefined, limit_detachment, log_changes, suspect_rewrite},
         log_repair,
     },
     table::{
@@ -496,7 +496,7 @@ impl Histories {
                 let before = &*scan.probed.applied(before, table);
                 let mut changes = diff(before, table, former, &scan.filled, &scan.probed.conditions, self.types);
                 if self.is_change_log {
-                    scan.probed.limit_detachment(table, &mut changes);
+                    limit_detachment(scan.probed.remaining_ranges.get(&table.id), &mut changes);
                     changes.extend(suspect_rewrite(before, table));
                     changes.extend(log_changes(before, table, self.types));
                 }

@@ -2,7 +2,6 @@
 //! the whole table.
 
 use super::identity::Table;
-use crate::change::{Change, ChangeSubject, RowScope};
 use levada_connector_api::verify::KeyRange;
 use std::{
     borrow::Cow,
@@ -72,15 +71,6 @@ impl ProbedFiles {
                 .map(|range| (table.id, range.clone()))
                 .into_iter()
                 .collect(),
-        }
-    }
-
-    /// Notes in the `changes` of a table which of its rows the loss of a partition has left alone.
-    pub(crate) fn limit_detachment(&self, table: &Table, changes: &mut [Change]) {
-        let Some(range) = self.remaining_ranges.get(&table.id) else { return };
-
-        for change in changes.iter_mut().filter(|change| change.subject == ChangeSubject::DetachedPartition) {
-            change.unaffected = Some(RowScope::of(range.clone()));
         }
     }
 

@@ -3,7 +3,7 @@
 
 use crate::{
     health::ProblemKind,
-    monitor::state::{Monitor, has_further_log_reports, log_reports},
+    monitor::state::{GoneNames, Monitor, gone_of, has_further_log_reports, log_reports},
 };
 use levada_connect::{catalogue, gaps::refillable_topic};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables};
@@ -28,6 +28,16 @@ pub(super) fn complete(monitor: &Monitor, connector: &str, reports: &mut [Report
     spare_gone_tables(monitor, connector, reports);
 }
 
+/// The gone tables of a source, as far as this worker knows them now.
+fn gone_tables(monitor: &Monitor, source: &str) -> GoneNames {
+    let tables = &monitor.herder.offset_store.tables;
+
+    match monitor.profiles.get(source) {
+        Some(profile) if tables.is_loaded(source) => gone_of(&profile, &tables.all(source)).into(),
+        _ => monitor.gone_tables.last_read(source),
+    }
+}
+
 /// Replaces a sink's remedies that would be rejected because their table was dropped, renamed or deselected.
 fn spare_gone_tables(monitor: &Monitor, sink: &str, reports: &mut [Report]) {
     let mut remedies = reports.iter().flat_map(|report| &report.diagnostic.remedies);
@@ -37,7 +47,7 @@ fn spare_gone_tables(monitor: &Monitor, sink: &str, reports: &mut [Report]) {
 
     let mut gone = BTreeSet::new();
     for source in cdc_sources(monitor, &monitor.view().topics(sink)).iter().filter(|source| *source != sink) {
-        gone.extend(monitor.gone_tables.of(monitor, source).iter().cloned());
+        gone.extend(gone_tables(monitor, source).iter().cloned());
     }
 
     for report in reports {

@@ -1,6 +1,5 @@
 //! The tables that CDC sources no longer capture, which no repair or resynchronization reaches any more.
 
-use super::Monitor;
 use crate::pipeline::{Chain, Profile};
 use levada_table_sync::TableRecord;
 use parking_lot::Mutex;
@@ -32,22 +31,15 @@ impl GoneTables {
 
     /// Takes the tables in a source's stored offsets.
     pub(crate) fn replace(&self, source: &Profile, records: &[TableRecord]) {
-        self.read.lock().insert(source.name.clone(), Arc::new(of_source(source, records)));
+        self.read.lock().insert(source.name.clone(), Arc::new(gone_of(source, records)));
     }
 
     pub(super) fn forget(&self, source: &str) {
         self.read.lock().remove(source);
     }
 
-    /// As far as this worker knows them now.
-    pub(crate) fn of(&self, monitor: &Monitor, source: &str) -> GoneNames {
-        let tables = &monitor.herder.offset_store.tables;
-        if tables.is_loaded(source)
-            && let Some(profile) = monitor.profiles.get(source)
-        {
-            return Arc::new(of_source(&profile, &tables.all(source)));
-        }
-
+    /// Those of the last read, which has them read again.
+    pub(crate) fn last_read(&self, source: &str) -> GoneNames {
         self.wanted.lock().insert(source.to_owned());
         self.read.lock().get(source).cloned().unwrap_or_default()
     }
@@ -58,7 +50,8 @@ pub(crate) fn is_of(source: &Profile, record: &TableRecord) -> bool {
     source.declaration.cdc_prefix.as_ref() == Some(&record.server)
 }
 
-fn of_source(source: &Profile, records: &[TableRecord]) -> BTreeSet<String> {
+/// The names and topics of the gone tables among a source's `records`.
+pub(crate) fn gone_of(source: &Profile, records: &[TableRecord]) -> BTreeSet<String> {
     if !records.iter().any(|record| record.is_gone) {
         return BTreeSet::new();
     }

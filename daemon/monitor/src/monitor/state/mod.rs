@@ -15,7 +15,7 @@ mod runs;
 
 pub(crate) use ages::Ages;
 pub(super) use copies::{has_further_log_reports, log_reports};
-pub(crate) use gone_tables::is_of;
+pub(crate) use gone_tables::{GoneNames, gone_of, is_of};
 pub use holds::{HeldLog, RecordHold};
 pub(super) use memo::Memo;
 pub(crate) use monitor::MAX_RUNS;

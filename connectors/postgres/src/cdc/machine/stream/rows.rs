@@ -2,7 +2,13 @@
 
 use super::{Stream, relations::WaitingRow};
 use crate::{
-    cdc::machine::{changes::Change, command::Command, events::output::RowOrigin, now::Now, reads::loads::ChangeOrder},
+    cdc::machine::{
+        changes::Change,
+        command::{Command, MirrorResponse},
+        events::output::RowOrigin,
+        now::Now,
+        reads::loads::ChangeOrder,
+    },
     error::Result,
     event::EventTime,
     pgoutput::{Message, Relation, delete_message, insert_message},
@@ -23,6 +29,20 @@ pub(super) fn changed_tables<'a>(message: &'a Message<'_>) -> &'a [u32] {
 }
 
 impl Stream {
+    /// Takes a response for the mirror, and with it the row that has waited for its table's definition.
+    pub(super) fn mirror_responded(&mut self, response: MirrorResponse, now: Now) -> Result<()> {
+        let (Some(mirror), capture) = (&mut self.mirror, &mut self.capture) else { return Ok(()) };
+        match response {
+            MirrorResponse::Identified(present) => {
+                let Some((oid, row)) = self.relations.take_waiting() else { return Ok(()) };
+                mirror.identified(capture, oid, present.map(|table| *table), now);
+                return self.message(row.lsn, &row.message, Message::parse(&row.message)?, now);
+            }
+            MirrorResponse::Scanned(scan) => mirror.scanned(capture, scan, now),
+        }
+        Ok(())
+    }
+
     /// Handles the announcement of a table, which decides where its next changes go.
     pub(super) fn announce(&mut self, relation: Relation, now: Now) {
         self.signals.announce(&relation, self.capture.config.snapshot.source_channel());

@@ -2,8 +2,7 @@
 
 use super::{FilesTask, now, partition_of};
 use crate::sink::{
-    NameRange, Nulls, Origin, Output, Range, RetryPolicy, Settings, Target,
-    partition::{Partition, Release},
+    NameRange, Nulls, Origin, Output, Range, RetryPolicy, Settings, Target, closed_files::Release, partition::Partition,
 };
 use levada_connector_api::{
     Committed, Config, ConnectorError, PlannedWrite, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
