@@ -1,6 +1,6 @@
 //! Decides when a table is announced, and when its hold ends.
 
-use super::description::{add_findings, layout_digest, of_gone, of_outline, scan_digest, tombstone};
+use super::description::{add_findings, filter_digest, layout_digest, of_gone, of_outline, scan_digest, tombstone};
 use crate::naming::Naming;
 use levada_connector_api::{Schema, SourceRecord, SourceTaskContext, extension::Extension as _, packed::PolledRecord};
 use levada_table_format::{
@@ -466,6 +466,11 @@ impl Announcer {
         let is_reached = history.findings.changes == state.changes;
         let repaired_until = is_reached.then_some(state.repaired_until);
         add_findings(&mut announcement.description, history, outline, &self.naming, repaired_until);
+
+        let filter = filter_digest(history);
+        if std::mem::replace(&mut state.filter_digest, filter) != filter {
+            state.scan_digest = 0;
+        }
 
         // With the same layout, the stream writes no record for the other findings.
         let is_written = state.layout_digest != Some(layout_digest(&announcement));

@@ -57,8 +57,6 @@ pub(super) fn add_findings(
     naming: &Naming,
     repaired_until: Option<Revision>,
 ) {
-    let filter = history.identity.as_ref().and_then(|table| table.row_filter.as_ref());
-    description.row_filter = filter.map(|filter| filter.condition.to_string());
     description.is_archive = history.has_archive;
 
     // Two names may be adjusted to the same field.
@@ -91,8 +89,15 @@ pub(super) fn layout_digest(announcement: &TableAnnouncement) -> u64 {
 
 /// The digest of what scans have found.
 pub(super) fn scan_digest(description: &Description) -> u64 {
-    let Description { is_archive, former_fields, row_filter, successor, .. } = description;
-    of_text(&json!([is_archive, former_fields, row_filter, successor]).to_string())
+    let Description { is_archive, former_fields, successor, .. } = description;
+    of_text(&json!([is_archive, former_fields, successor]).to_string())
+}
+
+/// The digest of a table's row filter. No record may have it, because the literals can be values that a mask or an exclusion
+/// hides, and a short one can be guessed from its hash (invariant 16).
+pub(super) fn filter_digest(history: &History) -> Option<u64> {
+    let filter = history.identity.as_ref()?.row_filter.as_ref()?;
+    Some(of_text(&filter.condition.to_string()))
 }
 
 /// A record without a value, which deletes no row.

@@ -258,6 +258,26 @@ fn a_renamed_column_is_held_until_a_signal_that_knows_its_change() {
 }
 
 #[test]
+fn a_changed_row_filter_is_announced_without_its_literals() {
+    let header_after = |literal: &str| {
+        let condition = levada_table_sync::row_filter::Condition::parse(&format!("a <> '{literal}'")).unwrap();
+        let numbers = [("a".to_owned(), 2)].into();
+        let filter = levada_table_sync::row_filter::AppliedFilter { condition, numbers, ..Default::default() };
+        let filtered = Table { row_filter: Some(filter), ..table(1, &["id", "a"]) };
+
+        let mut source = Source::with(&["id", "a"]);
+        source.scan(&[("t", filtered.clone())]);
+
+        let due = source.announcer.due(&source.histories, 1, |_, _| Reading::Done).remove(0);
+        let record = source.announcer.reached(&source.histories, due, Some(&outline("t", &filtered))).unwrap();
+        assert!(source.idle().is_empty());
+        format!("{:?}", record.headers)
+    };
+
+    assert_eq!(header_after("secret"), header_after("other"));
+}
+
+#[test]
 fn a_hold_ends_by_itself_if_the_next_scan_finds_nothing_to_repair() {
     let mut source = Source::with(&["id", "a"]);
     assert_eq!(source.change(&table(1, &["id", "b"])).unwrap(), "t id b begin");

@@ -54,9 +54,6 @@ pub struct Description {
     /// Only in a change log: the fields that earlier events had, and whose values no row needs any more.
     #[serde(skip_serializing_if = "is_default")]
     pub former_fields: Vec<String>,
-    /// Only in a change log: the condition that the rows of the events meet.
-    #[serde(skip_serializing_if = "is_default")]
-    pub row_filter: Option<String>,
     /// Only in a change log: whether transforms may give the events other fields than the announced ones. The worker sets it.
     #[serde(skip_serializing_if = "is_default")]
     pub is_transformed: bool,

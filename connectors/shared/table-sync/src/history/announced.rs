@@ -43,6 +43,9 @@ pub struct Announced {
     /// A digest of the rest of the last announcement, which only scans know.
     #[serde(skip_serializing_if = "is_default")]
     pub scan_digest: u64,
+    /// A digest of the row filter, which no announcement shows. Another filter resets `scan_digest`, and so is announced.
+    #[serde(skip_serializing_if = "is_default")]
+    pub filter_digest: Option<u64>,
     /// The [`Findings::changes`] that are announced.
     #[serde(skip_serializing_if = "is_default")]
     pub changes: u32,
