@@ -229,6 +229,7 @@ impl Announcer {
         let mut state = self.state(histories, &name);
         if let Some(history) = histories.get(&name) {
             state.faults = history.findings.faults;
+            state.lacks_mark = false;
             note_repair(history, history.revision(), &mut state);
         }
         self.set_state(histories, name.clone(), state);
@@ -237,12 +238,20 @@ impl Announcer {
         self.before_read(histories, outline, Reading::Refill)
     }
 
-    /// Notes that a table's topic has got a truncation, which ends its hold.
+    /// Notes that a table's topic has got a truncation, which ends its hold. A fault that the stream has not reached may
+    /// follow it, and so holds the table again at its next change.
     pub fn truncated(&mut self, histories: &Histories, name: &str) {
         let state = Announced { is_held: false, suspected_at: None, ..self.state(histories, name) };
 
         self.repair_ends.remove(name);
+        self.check_next_change(histories, name);
         self.set_state(histories, name.to_owned(), state);
+    }
+
+    fn check_next_change(&mut self, histories: &Histories, name: &str) {
+        if let Some(history) = histories.get(name) {
+            self.checked.remove(history.topic.as_str());
+        }
     }
 
     /// Takes the worker's signal. [`Self::end_markers`] acts on it.
@@ -341,6 +350,9 @@ impl Announcer {
             let is_needed = begins || !is_announced(&announcement, &state);
             is_needed.then(|| self.announce(outline, announcement, begins, &mut state))
         } else {
+            // The outline may be missing for good, so the mark waits for the table's next record instead of staying due.
+            state.lacks_mark |= state.faults != history.findings.faults && !state.is_held;
+            self.check_next_change(histories, &due.name);
             None
         };
 
@@ -375,6 +387,7 @@ impl Announcer {
     fn end_hold(&mut self, histories: &Histories, name: String) -> Option<SourceRecord> {
         let history = histories.get(&name)?;
         let mut state = Announced { is_held: false, suspected_at: None, ..self.state(histories, &name) };
+        state.faults = history.findings.faults;
         if let Some(revision) = self.repair_ends.remove(&name) {
             note_repair(history, revision, &mut state);
         }
@@ -447,9 +460,9 @@ impl Announcer {
     }
 
     /// Holds a table that a scan has found to be wrong. The stream may be behind that scan, since an early mark only delays
-    /// readers. Returns whether the hold is new.
+    /// readers. The fault stays due until the stream has [reached](Self::reached) it. Returns whether the hold is new.
     fn hold_for_findings(&mut self, history: &History, state: &mut Announced) -> bool {
-        let has_fault = std::mem::replace(&mut state.faults, history.findings.faults) != history.findings.faults;
+        let has_fault = std::mem::take(&mut state.lacks_mark) || state.faults != history.findings.faults;
         if !has_fault || !self.may_hold(history) || history.is_gone {
             return false;
         }

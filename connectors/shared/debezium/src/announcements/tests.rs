@@ -278,6 +278,42 @@ fn a_changed_row_filter_is_announced_without_its_literals() {
 }
 
 #[test]
+fn a_truncation_in_a_backlog_does_not_cancel_the_hold_of_a_later_change() {
+    let old = table(1, &["id", "a"]);
+    let mut converted = old.clone();
+    converted.columns[1].type_id = 1700;
+    converted.files = [(1, 2)].into();
+
+    let mut source = Source::with(&["id", "a"]);
+    source.scan(&[("t", converted.clone())]);
+    assert_eq!(source.change(&old).unwrap(), "t id a begin");
+
+    let plan = outline("t", &old);
+    assert!(source.announcer.before_change(&source.histories, &plan, Reading::Done).is_none());
+    source.announcer.truncated(&source.histories, "s.t");
+    assert!(source.announcer.is_unchecked(&plan.topic, &plan.row));
+
+    source.restart();
+    assert_eq!(source.change(&old).unwrap(), "t id a begin");
+    assert!(source.idle().iter().all(|record| !record.ends_with("end")));
+    assert_eq!(source.end_repair(source.revision()), ["p.s.t end"]);
+}
+
+#[test]
+fn a_fault_of_a_table_without_an_outline_is_marked_at_its_next_change() {
+    let renamed = table(1, &["id", "b"]);
+    let mut source = Source::with(&["id", "a"]);
+    source.scan(&[("t", renamed.clone())]);
+
+    let due = source.announcer.due(&source.histories, 1, |_, _| Reading::Done).remove(0);
+    assert!(source.announcer.reached(&source.histories, due, None).is_none());
+    assert!(!source.announcer.has_work(&source.histories));
+
+    source.restart();
+    assert_eq!(source.change(&renamed).unwrap(), "t id b -a begin");
+}
+
+#[test]
 fn a_hold_ends_by_itself_if_the_next_scan_finds_nothing_to_repair() {
     let mut source = Source::with(&["id", "a"]);
     assert_eq!(source.change(&table(1, &["id", "b"])).unwrap(), "t id b begin");

@@ -49,9 +49,12 @@ pub struct Announced {
     /// The [`Findings::changes`] that are announced.
     #[serde(skip_serializing_if = "is_default")]
     pub changes: u32,
-    /// The [`Findings::faults`] that need no further mark.
+    /// The [`Findings::faults`] that the stream has reached, or that a read repairs.
     #[serde(skip_serializing_if = "is_default")]
     pub faults: u32,
+    /// Whether one of those has got no mark `begin`, because the table could not be described then.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lacks_mark: bool,
     /// Whether a further announcement may follow without a scan: with former fields, or with a successor.
     #[serde(skip_serializing_if = "is_default")]
     pub is_partial: bool,
