@@ -29,7 +29,8 @@ impl RefillMark {
         let json = serde_json::from_slice::<Value>(bytes).unwrap_or_default();
         let text = json.get("payload").unwrap_or(&json).as_str().or_else(|| str::from_utf8(bytes).ok())?;
 
-        // An end can continue with a limit, which is for targets that lose their old rows for good.
+        // An end can continue with a limit, which is for targets that lose their old rows for good. The end of a
+        // hold, `release`, follows no read of all rows, and so is not among these marks.
         match text.split('-').next()? {
             "begin" => Some(Self::Begin),
             "end" => Some(Self::End),

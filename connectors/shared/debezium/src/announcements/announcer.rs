@@ -5,7 +5,7 @@ use crate::naming::Naming;
 use levada_connector_api::{Schema, SourceRecord, SourceTaskContext, extension::Extension as _, packed::PolledRecord};
 use levada_table_format::{
     calls::{Marking, ReadMarking},
-    records::{DeleteLimit, RefillMark, StoredSchema, TableAnnouncement},
+    records::{HoldEnd, RefillMark, StoredSchema, TableAnnouncement},
 };
 use levada_table_sync::{
     Histories, Outline, RepairEnd, Revision,
@@ -392,8 +392,7 @@ impl Announcer {
             note_repair(history, revision, &mut state);
         }
 
-        // Nothing was truncated, and each delete of the repair has passed the repair's own limit.
-        let headers = RefillMark::End(DeleteLimit::UNLIMITED).headers();
+        let headers = HoldEnd { is_gone: history.is_gone }.headers();
         let marker =
             tombstone(history.topic.as_str().into(), state.key.clone().map(StoredSchema::into_schema), headers);
 

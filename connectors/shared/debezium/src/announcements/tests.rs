@@ -8,7 +8,7 @@ use crate::{
 use levada_connector_api::{Config, ConnectorConfig as _, Schema, SchemaType, SourceRecord, Value};
 use levada_table_format::{
     calls::Marking,
-    records::{Family, RefillMark, TableAnnouncement},
+    records::{Family, HoldEnd, RefillMark, TableAnnouncement},
 };
 use levada_table_sync::{Column, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table};
 use std::{
@@ -53,8 +53,10 @@ fn text(record: SourceRecord) -> String {
     assert!(record.value.is_null());
     assert!(!record.key.is_null());
 
-    let Some(announcement) = TableAnnouncement::of(&record.headers) else { return format!("{} end", record.topic) };
-    let TableAnnouncement { row, description } = announcement.unwrap();
+    if HoldEnd::of(&record.headers).is_some() {
+        return format!("{} end", record.topic);
+    }
+    let TableAnnouncement { row, description } = TableAnnouncement::of(&record.headers).unwrap().unwrap();
 
     let mut words = vec![description.name];
     words.extend(row.fields.iter().map(|field| field.name.clone()));

@@ -6,7 +6,7 @@
 //! the announcement.
 //!
 //! A repair without a truncation is framed too. Its mark is on the [announcement](super::TableAnnouncement) that precedes the
-//! first wrong event, and its rows apply to the old ones.
+//! first wrong event, and its rows apply to the old ones. A [`HoldEnd`](super::HoldEnd) follows them.
 //!
 //! # Invariant 23
 //! During a resynchronization, or the repair after a migration, readers get the previous whole table.

@@ -3,7 +3,7 @@
 use super::{delete_limit::DeleteLimit, header_text, headers::raw_header_text, text_header};
 use levada_connector_api::{Header, Headers, RawHeader};
 
-const HEADER: &str = "__levada.reload";
+pub(super) const HEADER: &str = "__levada.reload";
 /// The start of a mark that has a number of rows. Earlier releases do not know it, and so keep the old rows.
 const END_WITHIN: &str = "end-within:";
 

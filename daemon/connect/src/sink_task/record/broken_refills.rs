@@ -5,7 +5,7 @@
 
 use levada_bus::{ConsumedRecord, LostRecords};
 use levada_connector_api::{RawHeader, TopicPartition};
-use levada_table_format::records::RefillMark;
+use levada_table_format::records::{HoldEnd, RefillMark};
 use std::{collections::HashMap, ops::Range, slice};
 
 /// For each partition that has lost records, the offsets whose marks are withheld. They are kept for a later replay.
@@ -34,7 +34,7 @@ impl BrokenRefills {
             }
 
             match RefillMark::of_raw(&record.headers) {
-                None => {}
+                None => return HoldEnd::of_raw(&record.headers).is_none(),
                 Some(RefillMark::End(_)) => return false,
                 Some(RefillMark::Begin) if record.value.is_some() || is_settled() => broken.end = record.offset,
                 Some(RefillMark::Begin) => {
@@ -65,7 +65,7 @@ mod tests {
             value: (kind == "truncation").then(|| "event".into()),
             headers: [RawHeader {
                 key: "__levada.reload".into(),
-                value: Some(if kind == "end" { "end" } else { "begin" }.into()),
+                value: Some(["end", "release"].into_iter().find(|end| *end == kind).unwrap_or("begin").into()),
             }]
             .into(),
         };
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn a_repair_in_place_neither_begins_nor_ends_until_the_loss_is_settled() {
         let mut broken = after_loss();
-        assert_eq!(passed(&mut broken, false, &[(5, "begin"), (6, "end")]), [(5, "unmarked")]);
+        assert_eq!(passed(&mut broken, false, &[(5, "begin"), (6, "release")]), [(5, "unmarked")]);
 
         let later = passed(&mut broken, true, &[(7, "end"), (8, "begin"), (9, "end")]);
         assert_eq!(later, [(8, "begin"), (9, "end")]);

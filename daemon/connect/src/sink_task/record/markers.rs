@@ -21,7 +21,7 @@ use levada_connector_api::{
 };
 use levada_converters::SchemaAndValue;
 use levada_table_format::records::{
-    RefillMark, TableAnnouncement, TakesAnnouncements, TakesRefillEnds, is_announcement,
+    DeleteLimit, HoldEnd, RefillMark, TableAnnouncement, TakesAnnouncements, TakesRefillEnds, is_announcement,
 };
 use std::sync::Arc;
 
@@ -64,14 +64,22 @@ impl Markers {
 
     /// The index of the first marker that the task takes.
     pub(super) fn find(&self, records: &[ConsumedRecord]) -> Option<usize> {
-        records.iter().position(|record| {
-            record.value.is_none()
-                && (end_mark(record).is_some() || (self.takes_announcements && is_announcement(&record.headers)))
-        })
+        // To a task that withholds nothing, the end of a hold is an announcement like any other.
+        let is_taken = |record: &ConsumedRecord| {
+            let ends_refill = matches!(RefillMark::of_raw(&record.headers), Some(RefillMark::End(_)));
+            ends_refill || (self.takes_announcements && is_announcement(&record.headers))
+        };
+        records.iter().position(|record| record.value.is_none() && is_taken(record))
     }
 }
 
+/// A sink that withholds a table publishes it in the same way after a refill and after a hold.
 fn end_mark(record: &ConsumedRecord) -> Option<RefillMark> {
+    if HoldEnd::of_raw(&record.headers).is_some() {
+        // Each delete of a repair has passed the repair's own limit.
+        return Some(RefillMark::End(DeleteLimit::UNLIMITED));
+    }
+
     RefillMark::of_raw(&record.headers).filter(|mark| *mark != RefillMark::Begin)
 }
 
@@ -183,4 +191,33 @@ fn routed(shared: &SharedTaskState, spec: &mut SinkTaskSpec, mut marker: SinkRec
         }
     }
     marker
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::{RawHeader, TimestampType};
+
+    fn marker(mark: &'static str) -> ConsumedRecord {
+        let header = |key: &str, text: &'static str| RawHeader { key: key.into(), value: Some(text.into()) };
+        ConsumedRecord {
+            offset: 0,
+            timestamp: 0,
+            timestamp_type: TimestampType::CreateTime,
+            key: None,
+            value: None,
+            headers: [header("__levada.schema", r#"v1:{"type":"struct"}"#), header("__levada.reload", mark)].into(),
+        }
+    }
+
+    #[test]
+    fn only_a_task_that_takes_announcements_gets_the_end_of_a_hold() {
+        let records = [marker("release"), marker("end")];
+
+        for (takes_announcements, first) in [(true, 0), (false, 1)] {
+            let markers = Markers { takes_announcements, broken_refills: BrokenRefills::default() };
+            assert_eq!(markers.find(&records), Some(first));
+        }
+        assert_eq!(end_mark(&records[0]), Some(RefillMark::End(DeleteLimit::UNLIMITED)));
+    }
 }
