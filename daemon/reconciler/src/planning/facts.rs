@@ -318,7 +318,14 @@ impl TableFacts {
 
     /// Whether a log's readers keep the previous table until the worker ends its repair (invariant 23).
     pub(crate) fn is_withheld(&self, log: &CopyFacts) -> bool {
-        self.record.awaits_repair_end && log.keeps_history && log.application.is_none()
+        self.record.awaits_repair_end && !self.record.is_gone && log.keeps_history && log.application.is_none()
+    }
+
+    /// The logs whose readers keep the previous table although it is gone, so that only a dismissal ends that.
+    pub(super) fn stranded_logs(&self) -> impl Iterator<Item = &CopyFacts> {
+        let record = &self.record;
+        let is_stranded = record.is_gone && record.awaits_repair_end && self.own.dismissed < record.revision;
+        self.logs().filter(move |log| is_stranded && log.application.is_none())
     }
 
     /// Whether a withheld log lacks nothing but the end marker.

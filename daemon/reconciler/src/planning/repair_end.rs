@@ -14,6 +14,8 @@
 //! later changes from the readers of a sound sink, for as long as one sink is paused.
 //!
 //! Copies by key and stream applications withhold nothing, so no marker waits for them.
+//!
+//! A table that is gone cannot be repaired. It is reported, and its marker waits until a user dismisses that.
 
 use super::{
     consumers::Consumers,
@@ -24,11 +26,15 @@ use levada_table_sync::TableRecord;
 
 /// The tables whose end marker is due.
 pub(crate) fn repaired_tables<'a>(consumers: &Consumers<'a>) -> Vec<&'a TableRecord> {
-    let withheld = consumers.pipeline.captured().filter(|record| record.awaits_repair_end);
+    let withheld = consumers.pipeline.current().filter(|record| record.awaits_repair_end);
     withheld.filter(|record| has_ended(&consumers.facts(record), consumers.may_have_unknown_log(record))).collect()
 }
 
 fn has_ended(facts: &TableFacts, may_have_unknown_log: bool) -> bool {
+    if facts.record.is_gone {
+        return facts.own.dismissed >= facts.record.revision;
+    }
+
     let lacks_change = |log: &CopyFacts| facts.last_missing(log).is_some();
     let sinks = facts.logs().filter(|log| log.application.is_none());
     let (outdated, corrected): (Vec<_>, Vec<_>) = sinks.partition(|log| lacks_change(log));
@@ -110,6 +116,19 @@ mod tests {
                 edit(facts);
             });
             assert_eq!(has_ended, expected, "case {index}");
+        }
+    }
+
+    #[test]
+    fn a_withheld_table_that_is_gone_is_reported_until_a_dismissal_ends_its_hold() {
+        let record = TableRecord { revision: 6, is_gone: true, awaits_repair_end: true, ..TableRecord::default() };
+
+        let cases = [(Review::settled(6), false), (Review::dismissed(5), false), (Review::dismissed(6), true)];
+        for (own, is_dismissed) in cases {
+            let facts = TableFacts { record: record.clone(), own, ..converted() };
+
+            assert_eq!(has_ended(&facts, false), is_dismissed);
+            assert_eq!(facts.assess().report.notices.len(), if is_dismissed { 0 } else { 2 });
         }
     }
 

@@ -36,6 +36,14 @@ fn being_compared(copy: &CopyFacts) -> String {
     format!("the copy in sink {} is being compared", copy.name)
 }
 
+fn stranded(log: &CopyFacts) -> String {
+    format!(
+        "its capture ended before its repair, so the readers of sink {} keep the table as it was before its migration; a \
+         dismissal publishes the later changes, beside rows that were not repaired",
+        log.name
+    )
+}
+
 fn not_compared(copy: &CopyFacts, reason: &str) -> String {
     format!("the copy in sink {} could not be compared: {reason}", copy.name)
 }
@@ -77,6 +85,8 @@ impl Wording<'_> {
                 report.remarks.push(format!("that waits until sink {} resumes the table", copy.name));
             }
         }
+
+        report.notices.extend(facts.stranded_logs().map(stranded));
 
         report.causes_revision = self.revision_in_id(&report.causes);
         report.notices_revision = self.revision_in_id(&report.notices);

@@ -273,7 +273,7 @@ impl Announcer {
             };
             self.agenda = Agenda::of(histories, histories.iter().filter(is_open));
         }
-        !self.agenda.tables.is_empty()
+        !self.agenda.tables.is_empty() || !self.repair_ends.is_empty()
     }
 
     /// At most `limit` tables whose findings are not announced yet. `reading` gets the name and the id of a table.
@@ -361,7 +361,7 @@ impl Announcer {
         record
     }
 
-    /// The end markers of the held tables whose rows are right again.
+    /// The end markers of the held tables whose rows are right again, and of the gone ones whose report is dismissed.
     pub fn end_markers(&mut self, histories: &Histories, reading: impl Fn(&str, u64) -> Reading) -> Vec<SourceRecord> {
         if self.awaits_scan(histories) || !self.has_work(histories) {
             return Vec::new();
@@ -381,7 +381,26 @@ impl Announcer {
         };
         let ended: Vec<_> = self.agenda.tables.iter().filter(has_ended).cloned().collect();
 
-        ended.into_iter().filter_map(|name| self.end_hold(histories, name)).collect()
+        let mut markers: Vec<_> = ended.into_iter().filter_map(|name| self.end_hold(histories, name)).collect();
+        markers.extend(self.end_gone_holds(histories));
+        markers
+    }
+
+    /// Takes the signals about gone tables. No repair can make their rows whole, so only a later dismissal ends their holds.
+    fn end_gone_holds(&mut self, histories: &Histories) -> Vec<SourceRecord> {
+        let is_gone = |name: &String, _: &mut Revision| histories.get(name).is_none_or(|history| history.is_gone);
+        let signals: Vec<_> = self.repair_ends.extract_if(.., is_gone).collect();
+
+        let mut markers = Vec::new();
+        for (name, revision) in signals {
+            let Some(history) = histories.get(&name).filter(|history| history.revision() <= revision) else { continue };
+            let marker = self.end_hold(histories, name);
+
+            // The marker would end the hold of a captured table with the same topic.
+            let is_shared = histories.iter().any(|(_, other)| !other.is_gone && other.topic == history.topic);
+            markers.extend(marker.filter(|_| !is_shared));
+        }
+        markers
     }
 
     fn end_hold(&mut self, histories: &Histories, name: String) -> Option<SourceRecord> {

@@ -10,7 +10,7 @@
 //!
 //! The mark `begin` holds a table. A truncation ends that hold: it takes effect at once, or its refill has an end marker of
 //! its own. Otherwise the end marker follows the worker's signal, or a scan that finds nothing to repair. A table that is gone
-//! gets none, because its rows are not whole. Its hold lasts until another table has its name.
+//! cannot be repaired. Its hold lasts until a user dismisses the worker's report of it, or another table has its name.
 
 mod announcer;
 mod description;

@@ -316,6 +316,26 @@ fn a_fault_of_a_table_without_an_outline_is_marked_at_its_next_change() {
 }
 
 #[test]
+fn a_table_that_goes_while_it_is_held_stays_so_until_a_signal_that_knows_that() {
+    let awaits_end = |source: &Source| source.histories.get("s.t").unwrap().awaits_repair_end;
+    let mut source = Source::with(&["id", "a"]);
+    assert_eq!(source.change(&table(1, &["id", "b"])).unwrap(), "t id b begin");
+    let before = source.revision();
+
+    source.scan(&[]);
+    assert_eq!(source.idle(), ["t gone"]);
+
+    source.restart();
+    assert!(source.end_repair(before).is_empty());
+    assert!(awaits_end(&source));
+    assert!(!source.announcer.has_work(&source.histories));
+
+    assert_eq!(source.end_repair(source.revision()), ["p.s.t end"]);
+    source.restart();
+    assert!(!awaits_end(&source));
+}
+
+#[test]
 fn a_hold_ends_by_itself_if_the_next_scan_finds_nothing_to_repair() {
     let mut source = Source::with(&["id", "a"]);
     assert_eq!(source.change(&table(1, &["id", "b"])).unwrap(), "t id b begin");

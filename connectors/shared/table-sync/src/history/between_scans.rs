@@ -43,7 +43,7 @@ impl Histories {
         for (name, state) in states {
             let Some(history) = self.tables.get_mut(&name) else { continue };
 
-            history.awaits_repair_end = state.is_held && !history.is_gone;
+            history.awaits_repair_end = state.is_held;
             history.last_announced = state;
             self.unstored.insert(name);
         }

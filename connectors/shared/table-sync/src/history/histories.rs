@@ -98,7 +98,7 @@ impl Histories {
     /// Forgets the oldest tables that no longer exist, if there are too many. Returns the names whose offsets can be deleted.
     pub fn prune(&mut self) -> Vec<String> {
         let mut gone: Vec<_> = self.tables.iter().filter(|(_, history)| history.is_gone).collect();
-        gone.sort_by_key(|(_, history)| std::cmp::Reverse(history.revision()));
+        gone.sort_by_key(|(_, history)| std::cmp::Reverse((history.awaits_repair_end, history.revision())));
         let names: Vec<_> = gone.into_iter().skip(MAX_GONE).map(|(name, _)| name.clone()).collect();
         for name in &names {
             self.tables.remove(name);
@@ -394,6 +394,11 @@ impl Histories {
             history.unpublished_id = id.filter(|_| was_member && is_selected && renamed.is_none());
             history.renamed_to = renamed.map(|(_, (topic, _))| topic.clone()).or_else(|| known.renamed_to.clone());
             history.set_notice(ChangeSubject::Gone, is_selected.then_some(text), now_ms);
+
+            // An excluded table gets no notice, but the report of its hold needs a revision that no user has dismissed.
+            if known.awaits_repair_end && !known.is_gone {
+                history.last_added = history.revision().max(known.revision().saturating_add(1));
+            }
 
             // Only the tables of the scan get the gap as a change, but this one's copies may have the only good rows too.
             if scan.continuity == Continuity::Gap && !known.is_gone {

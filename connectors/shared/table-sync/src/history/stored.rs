@@ -99,7 +99,8 @@ pub struct History {
     /// (invariant 16).
     #[serde(skip_serializing_if = "is_default")]
     pub has_exposed_rows: bool,
-    /// Whether its sinks keep the previous table until the worker sends a [`RepairEnd`](crate::RepairEnd).
+    /// Whether its sinks keep the previous table until the worker sends a [`RepairEnd`](crate::RepairEnd). That outlasts
+    /// the table.
     #[serde(rename = "levada_withheld", skip_serializing_if = "is_default")]
     pub awaits_repair_end: bool,
     /// How a change log's events differ from the identity.
@@ -152,6 +153,7 @@ impl History {
             is_gone: true,
             has_archive: self.has_archive,
             inherited_at: self.inherited_at,
+            awaits_repair_end: self.awaits_repair_end,
             findings: self.findings,
             last_announced: self.last_announced.clone(),
             ..Self::default()
@@ -243,7 +245,6 @@ impl History {
         self.renamed_to = None;
         self.has_successor = false;
         self.findings.former_id = None;
-        self.awaits_repair_end = self.last_announced.is_held;
         self.former.retain(|name| !table.has_column_named(name));
         while self.former.len() > MAX_NAMES {
             self.former.pop_first();

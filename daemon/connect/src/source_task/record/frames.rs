@@ -3,7 +3,7 @@
 use crate::source_task::{SourceTaskSpec, topic_gate::TopicGate};
 use levada_connector_api::{Header, RawHeader, SourceRecord, Value, packed::PolledRecord};
 use levada_converters::HeaderConverter;
-use levada_table_format::records::{Description, TableAnnouncement};
+use levada_table_format::records::{Description, HoldEnd, TableAnnouncement};
 use levada_transforms::{Destination, FieldChange, is_marker, is_truncation};
 use std::collections::VecDeque;
 
@@ -49,7 +49,7 @@ pub(super) fn prepare(
 }
 
 fn prepare_marker(spec: &mut SourceTaskSpec, gate: Option<&TopicGate>, marker: &mut SourceRecord) -> Frame {
-    let mut is_gone = false;
+    let mut is_gone = HoldEnd::of(&marker.headers).is_some_and(|end| end.is_gone);
 
     if !spec.transforms.is_empty()
         && let Some(path) = &spec.options.marker_path
