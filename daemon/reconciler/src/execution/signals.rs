@@ -23,6 +23,8 @@ type Signal = (&'static str, String);
 pub(crate) struct RepeatedSignals {
     sent: Vec<Signal>,
     sent_at: Duration,
+    /// The position of the first sent signal among the due ones.
+    start: usize,
 }
 
 impl RepeatedSignals {
@@ -33,17 +35,36 @@ impl RepeatedSignals {
             return;
         }
 
-        let due: Vec<_> = due.take(MAX_SIGNALS).collect();
-        if due.is_empty() || (due == self.sent && turn.now < self.sent_at + RESEND_INTERVAL) {
-            return;
-        }
+        let due: Vec<_> = due.collect();
+        let Some(batch) = self.next_batch(&due, turn.now) else { return };
 
-        for (signal_type, text) in &due {
+        for (signal_type, text) in batch {
             turn.commands.push(Command::Signal { id: (*signal_type).to_owned(), text: text.clone() });
         }
         turn.commands.push(Command::DemandCommit);
-        *self = Self { sent: due, sent_at: turn.now };
     }
+
+    /// The signals to send now. A batch that has had no effect gives way to the next one, so that no table starves.
+    fn next_batch(&mut self, due: &[Signal], now: Duration) -> Option<&[Signal]> {
+        if due.is_empty() {
+            return None;
+        }
+
+        let mut start = if self.start < due.len() { self.start } else { 0 };
+        if batch_at(due, start) == self.sent {
+            if now < self.sent_at + RESEND_INTERVAL {
+                return None;
+            }
+            start = Some(start + MAX_SIGNALS).filter(|next| *next < due.len()).unwrap_or(0);
+        }
+
+        *self = Self { sent: batch_at(due, start), sent_at: now, start };
+        Some(&self.sent)
+    }
+}
+
+fn batch_at(due: &[Signal], start: usize) -> Vec<Signal> {
+    due.iter().skip(start).take(MAX_SIGNALS).cloned().collect()
 }
 
 /// Names the tables with extra rows that a user is asked about, and those that have been found equal since a doubt.
@@ -68,4 +89,20 @@ pub(crate) fn of_doubts(pipeline: &Pipeline, raised: Vec<RestoreSuspicion>) -> i
 pub(crate) fn of_repair_ends(repaired: &[&TableRecord]) -> impl Iterator<Item = Signal> {
     let ends = repaired.iter().map(|record| RepairEnd { table: record.table.clone(), revision: record.revision });
     ends.map(|end| (RepairEnd::SIGNAL_TYPE, end.signal_text()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signals_without_an_effect_do_not_starve_the_others() {
+        let due: Vec<_> = (0..=MAX_SIGNALS).map(|table| ("type", table.to_string())).collect();
+        let mut signals = RepeatedSignals::default();
+
+        assert_eq!(signals.next_batch(&due, Duration::ZERO), due.get(..MAX_SIGNALS));
+        assert_eq!(signals.next_batch(&due, RESEND_INTERVAL / 2), None);
+        assert_eq!(signals.next_batch(&due, RESEND_INTERVAL), due.get(MAX_SIGNALS..));
+        assert_eq!(signals.next_batch(&due, RESEND_INTERVAL * 2), due.get(..MAX_SIGNALS));
+    }
 }
