@@ -182,7 +182,7 @@ def check_the_conversion_and_its_remedy(shop: Shop) -> None:
     shop.catch_up()
     right = [700, 225 if shop.is_postgres else 2]
     assert amounts() == [right, right]
-    assert shop.marks("converted") == ["begin", "end"]
+    assert shop.marks("converted") in (["begin", "release"], ["begin", "end"])  # The remedy is a repair or a resynchronization.
     for warehouse in ("current", "current@stale"):
         eventually(lambda warehouse=warehouse: shop.in_catalog("converted", warehouse), right, shop.rest)
 

@@ -10,6 +10,7 @@ use levada_table_format::{
     calls::Marking,
     records::{Family, HoldEnd, RefillMark, TableAnnouncement},
 };
+use levada_table_sync::row_filter::{AppliedFilter, Condition};
 use levada_table_sync::{Column, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -262,9 +263,9 @@ fn a_renamed_column_is_held_until_a_signal_that_knows_its_change() {
 #[test]
 fn a_changed_row_filter_is_announced_without_its_literals() {
     let header_after = |literal: &str| {
-        let condition = levada_table_sync::row_filter::Condition::parse(&format!("a <> '{literal}'")).unwrap();
+        let condition = format!("a <> '{literal}'").parse::<Condition>().unwrap();
         let numbers = [("a".to_owned(), 2)].into();
-        let filter = levada_table_sync::row_filter::AppliedFilter { condition, numbers, ..Default::default() };
+        let filter = AppliedFilter { condition, numbers, ..AppliedFilter::default() };
         let filtered = Table { row_filter: Some(filter), ..table(1, &["id", "a"]) };
 
         let mut source = Source::with(&["id", "a"]);
@@ -296,7 +297,9 @@ fn a_truncation_in_a_backlog_does_not_cancel_the_hold_of_a_later_change() {
     assert!(source.announcer.is_unchecked(&plan.topic, &plan.row));
 
     source.restart();
-    assert_eq!(source.change(&old).unwrap(), "t id a begin");
+    assert_eq!(source.change(&converted).unwrap(), "t id a begin");
+
+    source.scan_again();
     assert!(source.idle().iter().all(|record| !record.ends_with("end")));
     assert_eq!(source.end_repair(source.revision()), ["p.s.t end"]);
 }
