@@ -10,7 +10,6 @@ use levada_table_format::{
     calls::Marking,
     records::{Family, HoldEnd, RefillMark, TableAnnouncement},
 };
-use levada_table_sync::row_filter::{AppliedFilter, Condition};
 use levada_table_sync::{Column, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -262,6 +261,8 @@ fn a_renamed_column_is_held_until_a_signal_that_knows_its_change() {
 
 #[test]
 fn a_changed_row_filter_is_announced_without_its_literals() {
+    use levada_table_sync::row_filter::{AppliedFilter, Condition};
+
     let header_after = |literal: &str| {
         let condition = format!("a <> '{literal}'").parse::<Condition>().unwrap();
         let numbers = [("a".to_owned(), 2)].into();
