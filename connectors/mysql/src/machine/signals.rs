@@ -112,6 +112,9 @@ impl Signals {
                 SignalEffect::EndRepair(end) => {
                     capture.announcer.repair_ended(capture.history.tracker.histories(), end);
                 }
+                SignalEffect::Announce(request) => {
+                    capture.announcer.request(capture.history.tracker.histories(), request);
+                }
                 SignalEffect::Inform(text) => capture.inform(text),
                 SignalEffect::Warn(text) => capture.warn(text),
                 SignalEffect::Report(reports) => capture.notices.push(Notice::Problems("signals", reports)),

@@ -38,6 +38,7 @@ mod tests;
 
 pub use change::{
     LogRepair, StreamEvent, Unlogged,
+    announcement_request::AnnouncementRequest,
     doubts::Doubts,
     earlier_files::EarlierFiles,
     repair_end::RepairEnd,

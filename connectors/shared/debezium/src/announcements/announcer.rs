@@ -8,7 +8,7 @@ use levada_table_format::{
     records::{HoldEnd, RefillMark, StoredSchema, TableAnnouncement},
 };
 use levada_table_sync::{
-    Histories, Outline, RepairEnd, Revision,
+    AnnouncementRequest, Histories, Outline, RepairEnd, Revision,
     history::{
         Announced, Findings, History,
         announcement_rules::{fits_scan, is_repaired, may_have_successor, says_all},
@@ -261,6 +261,16 @@ impl Announcer {
         }
     }
 
+    /// Takes the worker's signal, which makes the table [due](Self::due).
+    pub fn request(&mut self, histories: &Histories, request: AnnouncementRequest) {
+        let state = self.state(histories, &request.table);
+        let is_captured = histories.get(&request.table).is_some_and(|history| !history.is_gone);
+
+        if self.is_enabled() && is_captured && state.version == request.version {
+            self.set_state(histories, request.table, Announced { is_requested: true, ..state });
+        }
+    }
+
     /// Whether [`Self::due`] or [`Self::end_markers`] may return anything.
     pub fn has_work(&mut self, histories: &Histories) -> bool {
         if self.marking.is_none() {
@@ -307,7 +317,8 @@ impl Announcer {
             }
 
             let id = history.identity.as_ref()?.id;
-            let is_due = has_findings || history.findings.faults != state.faults || state.is_partial;
+            let is_due =
+                has_findings || history.findings.faults != state.faults || state.is_partial || state.is_requested;
             (is_due && reading(name, id).allows_findings()).then_some(DueTable { id: Some(id), ..table })
         };
         self.agenda.tables.iter().filter_map(due_table).take(limit).collect()
@@ -341,13 +352,14 @@ impl Announcer {
 
         state.changes = history.findings.changes;
         state.is_partial = false;
+        let is_requested = std::mem::take(&mut state.is_requested);
 
         let record = if history.is_gone {
             self.announce_gone(&due, history, &mut state)
         } else if let Some(outline) = outline {
             let begins = self.hold_for_findings(history, &mut state);
             let announcement = self.describe(Some(history), outline, &mut state);
-            let is_needed = begins || !is_announced(&announcement, &state);
+            let is_needed = begins || is_requested || !is_announced(&announcement, &state);
             is_needed.then(|| self.announce(outline, announcement, begins, &mut state))
         } else {
             // The outline may be missing for good, so the mark waits for the table's next record instead of staying due.
@@ -550,6 +562,7 @@ impl Announcer {
     ) -> SourceRecord {
         state.layout_digest = Some(layout_digest(&announcement));
         state.scan_digest = scan_digest(&announcement.description);
+        state.is_requested = false;
         state.version += 1;
         announcement.description.version = state.version;
 
@@ -607,7 +620,8 @@ fn event_topic(record: &PolledRecord) -> Option<&str> {
 /// Whether a table may need a record although it has no change.
 fn is_open(history: &History, state: &Announced) -> bool {
     let is_held = state.is_held || history.findings.faults != state.faults;
-    history.findings.changes != state.changes || state.is_partial || (is_held && !history.is_gone)
+    let is_awaited = is_held || state.is_requested;
+    history.findings.changes != state.changes || state.is_partial || (is_awaited && !history.is_gone)
 }
 
 fn is_announced(announcement: &TableAnnouncement, state: &Announced) -> bool {

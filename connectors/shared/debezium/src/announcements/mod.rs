@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | Before a change with a new plan | [`Announcer::before_change`] | other columns, with the mark `begin` if they make the topic wrong |
 //! | Before a read | [`Announcer::before_read`], [`Announcer::before_resync`] | the table, also if it is empty or unchanged |
-//! | Between two transactions | [`Announcer::due`], [`Announcer::reached`], [`Announcer::end_markers`] | what scans have found, and the ends of repairs |
+//! | Between two transactions | [`Announcer::due`], [`Announcer::reached`], [`Announcer::end_markers`] | what scans have found, what the worker [requests](Announcer::request), and the ends of repairs |
 //!
 //! The mark `begin` holds a table. A truncation ends that hold: it takes effect at once, or its refill has an end marker of
 //! its own. Otherwise the end marker follows the worker's signal, or a scan that finds nothing to repair. A table that is gone

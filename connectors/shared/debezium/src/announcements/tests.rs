@@ -10,7 +10,7 @@ use levada_table_format::{
     calls::Marking,
     records::{Family, HoldEnd, RefillMark, TableAnnouncement},
 };
-use levada_table_sync::{Column, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table};
+use levada_table_sync::{AnnouncementRequest, Column, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -181,6 +181,19 @@ fn a_table_is_unwritten_until_its_first_event() {
         source.announcer.observe(&source.histories, &[SourceRecord::new(Arc::from("p.s.t"), value).into()]);
         source.restart();
         assert_eq!(has_events(&source), Some(expected));
+    }
+}
+
+#[test]
+fn a_repeated_request_gets_one_announcement() {
+    for (mut source, version) in [(Source::with(&["id"]), 1), (Source::upgraded(&["id"]), 0)] {
+        assert!(source.idle().is_empty());
+
+        for expected in [&["t id"][..], &[]] {
+            source.announcer.request(&source.histories, AnnouncementRequest { table: "s.t".to_owned(), version });
+            assert_eq!(source.idle(), expected);
+            source.restart();
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
 use levada_connector_api::{Diagnostic, TaskSignal};
 use levada_table_format::records::DeleteLimit;
 use levada_table_sync::{
-    LogRepair, RepairEnd, RestoreSuspicion, Resumption,
+    AnnouncementRequest, LogRepair, RepairEnd, RestoreSuspicion, Resumption,
     source::{Copies, Resync as CopyResync},
 };
 use std::collections::{BTreeMap, VecDeque};
@@ -58,6 +58,8 @@ pub enum SignalEffect {
     SuspectRestore(RestoreSuspicion),
     /// Pass this to the source's `Announcer`.
     EndRepair(RepairEnd),
+    /// Pass this to the source's `Announcer`.
+    Announce(AnnouncementRequest),
     /// Write to the log.
     Inform(String),
     /// Add to the task's warnings.
@@ -176,6 +178,7 @@ impl SignalExecutor {
             Signal::Scan(position) => SignalEffect::Scan(position),
             Signal::SuspectRestore(suspicion) => SignalEffect::SuspectRestore(suspicion),
             Signal::EndRepair(end) => SignalEffect::EndRepair(end),
+            Signal::Announce(request) => SignalEffect::Announce(request),
             Signal::Log(text) => SignalEffect::Inform(format!("signal: {text}")),
         })
     }

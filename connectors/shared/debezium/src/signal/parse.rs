@@ -1,6 +1,8 @@
 //! Parses signals, such as the rows of the signal table.
 
-use levada_table_sync::{LogRepair, RepairEnd, RestoreSuspicion, SuspicionKind, target::Confirmation};
+use levada_table_sync::{
+    AnnouncementRequest, LogRepair, RepairEnd, RestoreSuspicion, SuspicionKind, target::Confirmation,
+};
 use serde_json::{Value, json};
 
 /// The maximum number of tables that may wait to be read.
@@ -172,6 +174,8 @@ pub enum Signal {
     SuspectRestore(RestoreSuspicion),
     /// Write the end marker of a table whose repair has ended.
     EndRepair(RepairEnd),
+    /// Announce an empty table again.
+    Announce(AnnouncementRequest),
 }
 
 impl Signal {
@@ -210,6 +214,9 @@ impl Signal {
                 );
             }
             RepairEnd::SIGNAL_TYPE => Self::EndRepair(RepairEnd::of(&data).ok_or("it needs a table and a revision")?),
+            AnnouncementRequest::SIGNAL_TYPE => {
+                Self::Announce(AnnouncementRequest::of(&data).ok_or("it needs a table and a version")?)
+            }
             "levada-scan" => Self::Scan(data.get("position").and_then(Value::as_u64).unwrap_or(0)),
             "stop-snapshot" => Self::Stop(names(&data)),
             "repair" => Self::Repair(Repair::parse(&data).ok_or("it needs a data-collection and a list of keys")?),

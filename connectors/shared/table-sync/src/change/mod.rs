@@ -1,5 +1,6 @@
 //! Finds the changes of a table that no row event has carried, and says what each one means for a copy.
 
+pub(crate) mod announcement_request;
 pub(crate) mod diff;
 pub(crate) mod doubts;
 pub(crate) mod earlier_files;

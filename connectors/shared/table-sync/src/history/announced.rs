@@ -5,7 +5,8 @@
 
 use crate::table::revision::Revision;
 use levada_table_format::{is_default, records::StoredSchema};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+use serde_json::Value;
 
 /// What the scans have found for a table's announcements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +59,9 @@ pub struct Announced {
     /// Whether a further announcement may follow without a scan: with former fields, or with a successor.
     #[serde(skip_serializing_if = "is_default")]
     pub is_partial: bool,
+    /// Whether the worker has sent an [`AnnouncementRequest`](crate::AnnouncementRequest) that is still open.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_requested: bool,
     /// Whether an announcement has had the mark `begin`, and neither an end marker nor a truncation has followed.
     #[serde(skip_serializing_if = "is_default")]
     pub is_held: bool,
@@ -67,10 +71,42 @@ pub struct Announced {
     /// The changes up to this revision are known to be repaired or dismissed.
     #[serde(skip_serializing_if = "is_default")]
     pub repaired_until: Revision,
-    /// Whether the topic has got an event. That is known only if it was announced for the table's first read.
+    /// Whether the topic has got an event. That is known if it was announced for the table's first read, or if 0.6.0 has
+    /// examined the table.
     #[serde(skip_serializing_if = "is_default")]
     pub has_events: Option<bool>,
     /// The schema of the last key, for the records that are written without a plan of the table.
     #[serde(skip_serializing_if = "is_default")]
     pub key: Option<StoredSchema>,
+}
+
+impl Announced {
+    /// Also reads the `contents` that 0.6.0 has stored in its place: `"rows"`, or `{"empty": SCHEMAS}`.
+    pub(super) fn deserialize_stored<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let has_events = match Value::deserialize(deserializer)? {
+            Value::String(contents) => (contents == "rows").then_some(true),
+            stored if stored.get("empty").is_some() => Some(false),
+            stored => return serde_json::from_value(stored).map_err(D::Error::custom),
+        };
+        Ok(Self { has_events, ..Self::default() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::History;
+    use serde_json::json;
+
+    #[test]
+    fn the_contents_of_an_earlier_release_say_whether_a_topic_has_events() {
+        for (contents, has_events) in [(json!({"empty": {"row": {}}}), Some(false)), (json!("rows"), Some(true))] {
+            let history = History::deserialize(json!({"levada_topic": "t", "contents": contents})).unwrap();
+            assert_eq!(history.last_announced, Announced { has_events, ..Announced::default() });
+
+            let stored = serde_json::to_value(&history).unwrap();
+            assert_eq!(stored, json!({"levada_topic": "t", "last_announced": {"has_events": has_events}}));
+            assert_eq!(History::deserialize(stored).unwrap(), history);
+        }
+    }
 }

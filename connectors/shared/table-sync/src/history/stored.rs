@@ -112,7 +112,8 @@ pub struct History {
     /// What its topic has to be told. Releases up to 0.6.0 do not store it.
     #[serde(skip_serializing_if = "is_default")]
     pub findings: Findings,
-    /// What its topic has been told. Releases up to 0.6.0 do not store it.
+    /// What its topic has been told. 0.6.0 stores only whether the table has had rows, as `contents`.
+    #[serde(alias = "contents", deserialize_with = "Announced::deserialize_stored")]
     #[serde(skip_serializing_if = "is_default")]
     pub last_announced: Announced,
     /// The topics of the table's former names, each with the highest number of its columns then. Earlier releases do not

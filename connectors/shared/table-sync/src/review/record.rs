@@ -32,6 +32,10 @@ pub struct TableRecord {
     pub migrated: Option<Arc<History>>,
     /// Whether its topic is known to have had no event, because the table has always been empty.
     pub is_unwritten: bool,
+    /// Whether its topic is known to have had one.
+    pub has_events: bool,
+    /// The version of its last announcement, or 0 if it has had none.
+    pub announced_version: u64,
     /// How often its source has truncated its topic to send its rows again.
     pub resyncs: u32,
     /// Whether a key is known to identify its rows.
@@ -91,6 +95,8 @@ impl TableRecord {
         let has_exposed_rows = history.has_exposed_rows;
         let awaits_repair_end = history.awaits_repair_end;
         let is_unwritten = history.last_announced.has_events == Some(false);
+        let has_events = history.last_announced.has_events == Some(true);
+        let announced_version = history.last_announced.version;
         let has_successor = history.has_successor;
         let revision = history.revision();
         let earlier_doubts = history.earlier_doubts;
@@ -111,6 +117,8 @@ impl TableRecord {
             revision,
             migrated,
             is_unwritten,
+            has_events,
+            announced_version,
             resyncs: written.resyncs,
             has_key,
             is_keyless,
@@ -135,6 +143,11 @@ impl TableRecord {
     /// The name of its reviews. Under the preset that is its topic, which a renamed table keeps together with its changes.
     pub fn review_name(&self, is_mirror: bool) -> String {
         if is_mirror { format!("topic {}", self.topic) } else { self.table.clone() }
+    }
+
+    /// Whether its topic has had announcements and no event, so that a sink misses no row if retention deletes its records.
+    pub fn has_only_announcements(&self) -> bool {
+        self.is_unwritten && self.announced_version > 0
     }
 
     /// Whether a keyed sink can keep its rows during a refill, if the source and the sink support that.

@@ -105,6 +105,9 @@ impl Signals {
                 SignalEffect::EndRepair(end) => {
                     announcements.with(|announcer, histories| announcer.repair_ended(histories, end));
                 }
+                SignalEffect::Announce(request) => {
+                    announcements.with(|announcer, histories| announcer.request(histories, request));
+                }
                 SignalEffect::Inform(text) => output.inform(text),
                 SignalEffect::Warn(text) => output.warn(text),
                 SignalEffect::Report(reports) => output.notices.push(Notice::Problems("signals", reports)),
