@@ -39,5 +39,6 @@ pub mod task;
 pub mod testing;
 pub mod topic_claims;
 pub mod unreadable_record;
+pub mod unwritten_topics;
 pub mod validate;
 pub mod worker;

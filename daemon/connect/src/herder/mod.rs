@@ -103,7 +103,7 @@ impl Herder {
         let topic = |spec: &super::store::TopicSpec| InternalTopic::new(Arc::clone(&bus), spec.clone());
         let statuses = StatusStore::new(topic(&options.status_topic), options.worker_id.clone());
         let offsets = Arc::new(OffsetStore::new(topic(&options.offset_topic)));
-        let reports = TaskReports::new(Arc::clone(&statuses), clock, options.topic_tracking);
+        let reports = TaskReports::new(Arc::clone(&statuses), Arc::clone(&offsets), clock, options.topic_tracking);
         Self {
             options,
             bus,
@@ -163,6 +163,7 @@ impl Herder {
             reports: ReportStore(Arc::clone(&self.statuses)),
             row_claims: Arc::clone(&self.reports.row_claims),
             topic_claims: Arc::clone(&self.reports.topic_claims),
+            unwritten_topics: Arc::clone(&self.reports.unwritten_topics),
             registry: RwLock::new(self.registry),
             loader: self.loader,
             reloading: tokio::sync::Mutex::default(),

@@ -9,9 +9,10 @@ use crate::{
     gaps::Gaps,
     old_values::OldValues,
     row_claims::RowClaims,
-    store::{ConfigState, State, StatusKey, StatusStore, TargetState, TopicClaims},
+    store::{ConfigState, OffsetStore, State, StatusKey, StatusStore, TargetState, TopicClaims},
     task::{SignalHistory, TableKnowledge, TaskId, TaskStatus, TaskStatusListener},
     topic_claims::Writer,
+    unwritten_topics::UnwrittenTopics,
 };
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, TaskSignal};
@@ -41,6 +42,7 @@ pub struct TaskReports {
     pub(super) configs: Arc<RwLock<ConfigState>>,
     pub(super) row_claims: Arc<RowClaims>,
     pub(super) topic_claims: Arc<TopicClaims>,
+    pub(super) unwritten_topics: Arc<UnwrittenTopics>,
     pub(super) events: Arc<EventLog>,
     topic_tracking: bool,
     versions: Mutex<BTreeMap<TaskId, String>>,
@@ -53,12 +55,22 @@ pub struct TaskReports {
 
 impl TaskReports {
     /// Writes reports to `statuses`. Topics are recorded only with `topic_tracking`.
-    pub fn new(statuses: Arc<StatusStore>, clock: Arc<dyn Clock>, topic_tracking: bool) -> Arc<Self> {
+    pub fn new(
+        statuses: Arc<StatusStore>,
+        offsets: Arc<OffsetStore>,
+        clock: Arc<dyn Clock>,
+        topic_tracking: bool,
+    ) -> Arc<Self> {
         let (versions, waiting) = (Mutex::default(), Mutex::default());
         let configs = Arc::default();
         Arc::new(Self {
             row_claims: Arc::new(RowClaims::new(Arc::clone(&statuses.status_records), Arc::clone(&configs))),
             topic_claims: Arc::new(TopicClaims::new(Arc::clone(&statuses), Arc::clone(&configs))),
+            unwritten_topics: Arc::new(UnwrittenTopics {
+                statuses: Arc::clone(&statuses),
+                configs: Arc::clone(&configs),
+                offsets,
+            }),
             statuses,
             configs,
             events: Arc::new(EventLog::new(clock)),
@@ -269,6 +281,10 @@ impl TableKnowledge for TaskReports {
 
     fn topic_claims(&self) -> Option<Arc<TopicClaims>> {
         Some(Arc::clone(&self.topic_claims))
+    }
+
+    fn unwritten_topics(&self) -> Option<&UnwrittenTopics> {
+        Some(&self.unwritten_topics)
     }
 
     fn kept_signals(&self, task: &TaskId) -> Vec<TaskSignal> {

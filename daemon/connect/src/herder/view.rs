@@ -21,6 +21,7 @@ use crate::{
         Status, StatusKey, StatusRecordStore, StatusStore, TargetState, TopicClaims,
     },
     task::{TaskHealth, TaskId},
+    unwritten_topics::UnwrittenTopics,
     validate::RawConfig,
     worker::RunningTask,
 };
@@ -47,6 +48,8 @@ pub struct View {
     pub row_claims: Arc<RowClaims>,
     /// Which CDC sources have the topics of which tables.
     pub topic_claims: Arc<TopicClaims>,
+    /// Which topics have had only announcements.
+    pub unwritten_topics: Arc<UnwrittenTopics>,
     pub(super) registry: RwLock<Arc<Registry>>,
     pub(super) loader: Option<Arc<Loader>>,
     /// Held during a reload of the plugins.

@@ -27,7 +27,20 @@ pub(super) fn positions<'a>(
     Some(shared.block_on(lookup).ok()?.ok()?.partitions)
 }
 
-/// Gives [`TRIMMED`] to each partition without an offset, unless the sink is known to get all its records.
+/// The topics of those partitions that are known to have had only announcements.
+pub(super) fn unwritten_topics<'a>(
+    shared: &SharedTaskState,
+    partitions: impl Iterator<Item = &'a TopicPartition>,
+) -> BTreeSet<String> {
+    let topics: BTreeSet<_> = partitions.map(|partition| partition.topic.to_string()).collect();
+    let Some(known) = shared.runtime.knowledge.unwritten_topics().filter(|_| !topics.is_empty()) else {
+        return BTreeSet::new();
+    };
+
+    shared.block_on(known.among(&shared.id.connector, topics)).unwrap_or_default()
+}
+
+/// Gives [`TRIMMED`] to each partition without an offset, unless the sink is known to get all its events.
 pub(super) fn mark(
     shared: &SharedTaskState,
     options: &SinkTaskOptions,
@@ -46,11 +59,16 @@ pub(super) fn mark(
         starts.extend(found.into_iter().map(|position| (position.partition, position.start)));
     }
 
-    for new in added.iter_mut().filter(|one| one.offset.is_none()) {
-        // After a recovery, a new topic begins at the offset that its id states.
-        let id = consumer.topic_id(&new.partition.topic).and_then(|id| id.parse().ok());
-        let first_offset = id.map_or(0, levada_topic_id::first_offset);
-        if starts.get(&new.partition).is_none_or(|start| *start > first_offset) {
+    // After a recovery, a new topic begins at the offset that its id states.
+    let is_trimmed = |partition: &TopicPartition, start: i64| {
+        let id = consumer.topic_id(&partition.topic).and_then(|id| id.parse().ok());
+        start > id.map_or(0, levada_topic_id::first_offset)
+    };
+    let trimmed = starts.iter().filter(|(partition, start)| is_trimmed(partition, **start));
+    let unwritten = unwritten_topics(shared, trimmed.map(|(partition, _)| partition));
+
+    for new in added.iter_mut().filter(|one| one.offset.is_none() && !unwritten.contains(&*one.partition.topic)) {
+        if starts.get(&new.partition).is_none_or(|start| is_trimmed(&new.partition, *start)) {
             TRIMMED.clone_into(&mut new.metadata);
         }
     }

@@ -1,7 +1,10 @@
 //! What a task asks and tells the worker about its tables and topics.
 
 use super::status::TaskId;
-use crate::{cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowClaims, store::TopicClaims};
+use crate::{
+    cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowClaims, store::TopicClaims,
+    unwritten_topics::UnwrittenTopics,
+};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TaskSignal};
 use levada_table_sync::{ReportUnfilled, Review, consistency::OtherMoments};
@@ -88,6 +91,11 @@ pub trait TableKnowledge: Send + Sync {
 
     /// Which CDC sources have the topics of which tables.
     fn topic_claims(&self) -> Option<Arc<TopicClaims>> {
+        None
+    }
+
+    /// Which topics have had only announcements.
+    fn unwritten_topics(&self) -> Option<&UnwrittenTopics> {
         None
     }
 

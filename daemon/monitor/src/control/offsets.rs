@@ -107,7 +107,9 @@ impl Connectors {
     /// Stores the gaps of which a sink's offsets are the only evidence (invariant 17).
     fn remember_unconsumed(&self, name: &str) {
         let positions = self.monitor.positions(name).unwrap_or_default();
-        gaps::unconsumed(&positions.partitions).for_each(|lost| self.view().reports.put_lost(name, &lost));
+        for lost in gaps::unconsumed(&positions.partitions).filter(|lost| positions.may_have_rows(&lost.partition)) {
+            self.view().reports.put_lost(name, &lost);
+        }
     }
 
     /// Removes the offsets of a stopped connector, except those that keep masks through renames (invariant 16).

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     sink_task::{
         commit::Round,
-        cuts, head_start,
+        cuts, head_start, late_start,
         merging::Collected,
         record::{Unconverted, convert},
         requests::Changes,
@@ -152,7 +152,10 @@ impl Runner {
     }
 
     /// Reports the records that the consumer has skipped, whether or not later ones have arrived.
-    pub(super) fn report_lost(&mut self, lost: Vec<LostRecords>) {
+    pub(super) fn report_lost(&mut self, mut lost: Vec<LostRecords>) {
+        let unwritten = late_start::unwritten_topics(&self.shared, lost.iter().map(|lost| &lost.partition));
+        lost.retain(|lost| !unwritten.contains(&*lost.partition.topic));
+
         if let Some(markers) = &mut self.needs.markers {
             markers.note_lost(&lost);
         }

@@ -20,7 +20,10 @@ use levada_env::{
     time::{self, Duration},
 };
 use levada_table_format::records::OpenRefill;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The bounds of the pause between two polls. An outage makes a poll slow, and must not delay the next one (invariant 11).
 const MIN_PAUSE: Duration = Duration::from_secs(3);
@@ -109,11 +112,19 @@ async fn publish(monitor: &Monitor, sink: &str, bus: &dyn Bus, consumer: &Consum
     let stops_tables = view.is_mirror(sink) || facts.with_condition(TableCondition::Stopped).next().is_some();
     let is_paused_log = facts.run == RunState::Paused && monitor.profiles.is_change_log(sink);
     let is_running = facts.run.is_active();
+
+    let is_held = |topic: &str| monitor.holds_records(sink, topic);
+    let may_buffer = is_running && !stops_tables;
+    let now_ms = view.events.clock.wall_ms();
+    found.standstills =
+        retention::watch(bus, consumer, &found.partitions, &previous.standstills, may_buffer, is_held, now_ms).await;
+    found.unwritten = unwritten_topics(monitor, sink, &found, &previous).await;
+
     let loses_rows = stops_tables || (is_paused_log && found.from_start);
     let has_waited = found.from_start && !is_running;
     if loses_rows || has_waited {
         for lost in gaps::never_consumed(&previous.partitions, &found.partitions) {
-            if loses_rows || monitor.holds.covers(&lost.partition.topic) {
+            if found.may_have_rows(&lost.partition) && (loses_rows || monitor.holds.covers(&lost.partition.topic)) {
                 view.reports.put_lost(sink, &lost);
             }
         }
@@ -126,16 +137,27 @@ async fn publish(monitor: &Monitor, sink: &str, bus: &dyn Bus, consumer: &Consum
         view.reports.end(whole);
     }
 
-    let is_held = |topic: &str| monitor.holds_records(sink, topic);
-    let may_buffer = is_running && !stops_tables;
-    let now_ms = view.events.clock.wall_ms();
-    found.standstills =
-        retention::watch(bus, consumer, &found.partitions, &previous.standstills, may_buffer, is_held, now_ms).await;
-
     let has_committed = found.partitions.iter().any(|position| position.committed > Some(0));
     view.polled_sinks.write().insert(sink.to_owned(), has_committed);
     monitor.positions.write().insert(sink.to_owned(), Arc::new(found));
     monitor.profiles.refresh(sink);
+}
+
+/// For each topic at risk, whether it has had only announcements. One that has had an event is not looked up again.
+async fn unwritten_topics(
+    monitor: &Monitor,
+    sink: &str,
+    found: &SinkPositions,
+    previous: &SinkPositions,
+) -> BTreeMap<String, bool> {
+    let at_risk = found.topics_at_risk();
+    let undecided = at_risk.iter().filter(|topic| previous.unwritten.get(*topic) != Some(&false));
+    let undecided: BTreeSet<_> = undecided.cloned().collect();
+
+    let Some(unwritten) = monitor.view().unwritten_topics.among(sink, undecided).await else {
+        return previous.unwritten.clone();
+    };
+    at_risk.iter().map(|topic| (topic.clone(), unwritten.contains(topic))).collect()
 }
 
 #[cfg(test)]

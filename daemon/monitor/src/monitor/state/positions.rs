@@ -45,6 +45,8 @@ pub struct SinkPositions {
     pub(crate) read_at: Option<Instant>,
     /// The partitions that make no progress, or too little.
     pub(crate) standstills: Standstills,
+    /// For each topic [at risk](Self::topics_at_risk), whether it has had only announcements.
+    pub(crate) unwritten: BTreeMap<String, bool>,
 }
 
 /// A partition in which records have waited since an earlier poll.
@@ -74,11 +76,27 @@ impl SinkPositions {
         }
     }
 
+    /// The topics in which retention has deleted records that the sink has not committed, or is about to.
+    pub(crate) fn topics_at_risk(&self) -> BTreeSet<String> {
+        let is_at_risk = |position: &&GroupPosition| {
+            let is_expiring = self.standstills.get(&position.partition).is_some_and(|it| it.warning.is_some());
+            is_expiring || position.committed.unwrap_or(position.first) < position.start
+        };
+        self.partitions.iter().filter(is_at_risk).map(|position| position.partition.topic.to_string()).collect()
+    }
+
+    /// Whether the sink may miss rows if it loses records of a partition.
+    pub(crate) fn may_have_rows(&self, partition: &TopicPartition) -> bool {
+        self.unwritten.get(&*partition.topic) != Some(&true)
+    }
+
     /// What the positions show to be wrong or at risk (invariant 11).
     pub(crate) fn problems(&self, sink: &str, run: RunState) -> Vec<Problem> {
-        let mut problems: Vec<_> = self.partitions.iter().filter_map(|position| deleted(sink, position, run)).collect();
+        let with_rows = self.partitions.iter().filter(|position| self.may_have_rows(&position.partition));
+        let mut problems: Vec<_> = with_rows.filter_map(|position| deleted(sink, position, run)).collect();
 
-        let expiring = self.standstills.values().filter_map(|standstill| standstill.warning.clone());
+        let standstills = self.standstills.iter().filter(|(partition, _)| self.may_have_rows(partition));
+        let expiring = standstills.filter_map(|(_, standstill)| standstill.warning.clone());
         problems.extend(expiring.map(|warning| ProblemKind::LostRecords.of(warning)));
 
         if !run.is_suspended() {
@@ -206,6 +224,20 @@ mod tests {
         assert_eq!(poll(21, 50), (Some(Severity::Degraded), true));
         assert_eq!(poll(24, 55), (None, false), "another transaction");
         assert_eq!(poll(99, 60), (None, false));
+    }
+
+    #[test]
+    fn a_paused_sink_that_has_lost_only_announcements_has_no_problem() {
+        let mut positions = SinkPositions { partitions: vec![position(0, Some(10))], ..SinkPositions::default() };
+        assert!(positions.topics_at_risk().is_empty());
+
+        positions.partitions[0].committed = Some(4);
+        assert_eq!(Vec::from_iter(positions.topics_at_risk()), ["t"]);
+
+        for (is_unwritten, problems) in [(false, 1), (true, 0)] {
+            positions.unwritten.insert("t".to_owned(), is_unwritten);
+            assert_eq!(positions.problems("s", RunState::Paused).len(), problems);
+        }
     }
 
     #[test]
