@@ -3269,12 +3269,13 @@ components:
           type: array
           items:
             type: object
-            required: [table, topic, topic_id, end_offset, out_of_step, newer_columns]
+            required: [table, topic, topic_id, end_offset, is_unwritten, out_of_step, newer_columns]
             properties:
               table: {type: string}
               topic: {type: [string, "null"]}
               topic_id: {type: [string, "null"]}
-              end_offset: {type: [integer, "null"], description: "The end of its topic at the commit, if it is in step; 0 if it had no row yet"}
+              end_offset: {type: [integer, "null"], description: "The end of its topic at the commit, if it is in step"}
+              is_unwritten: {type: boolean, description: "Whether it is in step, and is known to have had no row until then"}
               out_of_step: {enum: [snapshot, repair, outdated, cascade, not_captured, stopped, other_branch, empty_topic, catching_up, unverified, null]}
               newer_columns: {type: array, items: {type: string}, description: The columns that the source reads from the live table}
             additionalProperties: false

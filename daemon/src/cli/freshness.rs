@@ -255,8 +255,7 @@ fn remark(table: &MomentTable) -> Option<String> {
 
 /// One line for all tables that had no row yet. A database can have hundreds.
 fn empty_tables(tables: &[MomentTable]) -> Option<String> {
-    let empty: Vec<_> =
-        tables.iter().filter(|table| table.out_of_step.is_none() && table.end_offset == Some(0)).collect();
+    let empty: Vec<_> = tables.iter().filter(|table| table.is_unwritten).collect();
 
     let subject = match empty[..] {
         [] => return None,

@@ -138,6 +138,9 @@ impl Freshness {
         for record in pipeline.current().filter(|record| record.has_successor) {
             roster.add_successor(&record.table, &record.topic);
         }
+        for record in pipeline.captured().filter(|record| record.is_unwritten) {
+            roster.note_unwritten(&record.table);
+        }
         Some(roster)
     }
 

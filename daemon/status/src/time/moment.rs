@@ -57,8 +57,10 @@ pub struct MomentTable {
     pub topic: Option<String>,
     /// The id of that topic, if it is known.
     pub topic_id: Option<String>,
-    /// The end of that topic at the moment, if the table is in step. It is 0 if the table had no row yet.
+    /// The end of that topic at the moment, if the table is in step.
     pub end_offset: Option<i64>,
+    /// Whether it is in step, and is known to have had no row until then. Its topic may have announcements.
+    pub is_unwritten: bool,
     /// Why it may show another state.
     pub out_of_step: Option<Reason>,
     /// The columns that the source reads from the live table, so that they can be newer than their rows.

@@ -9,7 +9,7 @@ use levada_status::{
     time::{MomentTable, SinkMoment},
 };
 use levada_table_sync::consistency::{self, Cut, Moment, Step};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An existing topic of a sink.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +45,8 @@ pub struct Roster {
     outsiders: Vec<(String, Reason)>,
     /// The names that a table has taken which is yet to be published, by their topics.
     successors: BTreeMap<String, String>,
+    /// The names of the tables that have never had an event.
+    unwritten: BTreeSet<String>,
     topics: BTreeMap<String, TopicState>,
 }
 
@@ -77,6 +79,11 @@ impl Roster {
         if !self.members.contains_key(topic) {
             self.successors.insert(topic.to_owned(), table.to_owned());
         }
+    }
+
+    /// Notes that a table has never had an event.
+    pub(crate) fn note_unwritten(&mut self, table: &str) {
+        self.unwritten.insert(table.to_owned());
     }
 
     /// Whether the sink's offsets cover the next cut. A table that is out of step, or that is still writing its way to its
@@ -113,6 +120,7 @@ impl Roster {
                 Err(reason) => MomentTable::out_of_step(&member.table, reason),
             };
             tables.push(MomentTable {
+                is_unwritten: table.end_offset.is_some_and(|end| end == 0 || self.unwritten.contains(&member.table)),
                 topic: Some(topic.clone()),
                 topic_id: self.topics.get(topic).and_then(|state| state.id.clone()),
                 newer_columns: cut.tables.get(topic).map(|listed| listed.exceptions.clone()).unwrap_or_default(),
@@ -258,6 +266,18 @@ mod tests {
         ] {
             assert_eq!(outcomes(&roster(floor, committed, id), chain(false), None), expected, "{floor:?} {id}");
         }
+    }
+
+    #[test]
+    fn an_unwritten_table_is_named_although_its_topic_has_records() {
+        let mut roster = roster(Ok(0), 31, "first");
+        roster.note_unwritten("b");
+
+        let mut chain = chain(false);
+        chain.advance(|step| roster.accepts(step));
+
+        let tables = roster.moment(chain.reached().unwrap(), None).tables;
+        assert_eq!(tables.iter().map(|table| table.is_unwritten).collect::<Vec<_>>(), [false, true]);
     }
 
     #[test]
