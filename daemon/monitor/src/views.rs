@@ -124,7 +124,7 @@ pub(crate) struct TopicFolder {
     pub path: Option<String>,
     /// Whether the sink is known to have written any of them.
     pub has_data: bool,
-    /// Whether it has rows, of which the sink is not known to have written any.
+    /// Whether it has rows or may have some, of which the sink is not known to have written any.
     pub is_unwritten: bool,
     /// The name of the newest file that the sink is known to have written there.
     pub last_file: Option<String>,

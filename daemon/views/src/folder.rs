@@ -39,7 +39,13 @@ impl LogFolder<'_> {
 
     /// Makes a `query` of this folder fail if the script has found no file, instead of returning no rows. Its view must be
     /// created with [`Query::unchecked_view`].
-    pub fn requiring_files(self, query: Query) -> Query {
+    pub fn requiring_files(self, mut query: Query) -> Query {
+        // An Iceberg table can exist before its first data file does.
+        if self.format == FolderFormat::Iceberg && !self.checks_for_files() && !self.path.contains('"') {
+            let has_no_row = format!("SELECT NOT EXISTS (FROM iceberg_scan({}))", literal(self.path));
+            query.variables.push(set_variable(&self.empty_variable(), &has_no_row));
+        }
+
         let is_empty = format!("getvariable({})", literal(&self.empty_variable()));
         let message = literal(&format!(
             "{} has rows that its sink had not written when the script ran. Run the script again later, or `levada why` if \

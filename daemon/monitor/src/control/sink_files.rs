@@ -13,11 +13,11 @@ use levada_connect::{
     sink_task::SinkTaskOptions,
 };
 use levada_connector_api::{
-    Config, ConnectorKind,
+    Config, ConnectorKind, Preset,
     inventory::{CompletedFile, Inventory, RecordOrigin, StoredTopic},
 };
 use levada_reconciler::FirstRows;
-use levada_table_sync::TableRecord;
+use levada_table_sync::{TableRecord, UnreadTables};
 use levada_views::{Extent, FolderFormat, LogQuery};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -177,9 +177,12 @@ impl Target {
                 Some(first_row) => first_row.is_some() && committed_offset <= *first_row,
                 None => filled.contains(&topic) && committed_offset.is_none(),
             };
-            let is_unwritten = has_moved || (has_unconsumed_rows && !has_data);
 
+            // An Iceberg table exists from its announcement on.
             let table = tables.get(&topic);
+            let is_unread = table.is_some_and(|table| table.is_unread) && (!has_data || inventory.is_iceberg);
+            let is_unwritten = has_moved || is_unread || (has_unconsumed_rows && !has_data);
+
             let other = if chain.adds_row_keys {
                 Contents::KeyedRows { has_whole_topic: routed.is_some() }
             } else {
@@ -275,6 +278,8 @@ struct SourceTable {
     /// Its qualified name.
     name: String,
     contents: Contents,
+    /// Whether it may have rows that its source has yet to read.
+    is_unread: bool,
 }
 
 /// The captured tables of a sink's CDC sources, by topic.
@@ -288,8 +293,14 @@ async fn source_tables(monitor: &Monitor, sink: &Profile) -> Result<BTreeMap<Str
         let chain = Chain::of(&source);
         let former_tables = monitor.view().status_records.former_tables.get(&name).unwrap_or_default();
 
+        let is_change_log = Preset::Changes.is_selected(&source.stored);
+        let task = monitor.view().running_tasks_of(&name).into_iter().next();
+        let progress = task.and_then(|(_, task)| task.progress());
+        let unread = progress.map(|(_, progress)| UnreadTables::of(&progress)).unwrap_or_default();
+
         for (partition, offset) in monitor.herder.offset_store.all(&name).await? {
             let Some(record) = TableRecord::parse(&partition, &offset) else { continue };
+            let is_unread = is_change_log && awaits_read(&record, &unread);
             let earlier = former_tables.get(&record.topic);
             let topic = chain.route(&record.topic).unwrap_or(record.topic);
             if record.is_gone || !sink.subscribes(&topic) {
@@ -306,12 +317,21 @@ async fn source_tables(monitor: &Monitor, sink: &Profile) -> Result<BTreeMap<Str
             }
 
             let contents = contents(&source, sink, definition);
-            tables.insert(topic, SourceTable { source: name.clone(), name: record.table, contents });
+            tables.insert(topic, SourceTable { source: name.clone(), name: record.table, contents, is_unread });
         }
     }
 
     tables.extend(result_tables(monitor, sink));
     Ok(tables)
+}
+
+/// Whether a change log's table may have rows that are not in its topic yet.
+fn awaits_read(record: &TableRecord, unread: &UnreadTables) -> bool {
+    match unread {
+        UnreadTables::Named(tables) => tables.contains(&record.table),
+        // Only the worker of a running source has its list. The offsets say whether the first read has found anything.
+        UnreadTables::Unknown => !record.is_unwritten && !record.has_events,
+    }
 }
 
 /// The results of stream applications that a sink reads, by topic.
@@ -336,7 +356,7 @@ fn result_tables(monitor: &Monitor, sink: &Profile) -> Vec<(String, SourceTable)
             };
 
             let name = format!("{}.{}", application.name.replace('.', "_"), topic.rsplit('.').next().unwrap_or(topic));
-            tables.push((topic.clone(), SourceTable { source: String::new(), name, contents }));
+            tables.push((topic.clone(), SourceTable { source: String::new(), name, contents, is_unread: false }));
         }
     }
     tables
@@ -388,4 +408,21 @@ fn topics_of(
     }
     topics.retain(|topic| sink.subscribes(topic));
     topics
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_may_have_rows_until_its_first_read_has_ended() {
+        let new = TableRecord { table: "s.t".to_owned(), ..TableRecord::default() };
+        let announced = TableRecord { is_unwritten: true, ..new.clone() };
+        let filled = TableRecord { has_events: true, ..new.clone() };
+        let awaits = |unread| [&new, &announced, &filled].map(|record| awaits_read(record, &unread));
+
+        assert_eq!(awaits(UnreadTables::Named(["s.t".to_owned()].into())), [true; 3]);
+        assert_eq!(awaits(UnreadTables::Named([].into())), [false; 3]);
+        assert_eq!(awaits(UnreadTables::Unknown), [true, false, false]);
+    }
 }
