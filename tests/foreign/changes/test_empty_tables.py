@@ -3,11 +3,12 @@ import json
 import pathlib
 from typing import Any
 
+import confluent_kafka
 import pytest
 
-from fixtures.changes.announcements import events
+from fixtures.changes.announcements import announcements, events
 from fixtures.changes.change_files import eventually
-from fixtures.changes.configs import create, database, pg, source  # noqa: F401
+from fixtures.changes.configs import FILES, create, database, pg, source  # noqa: F401
 from fixtures.changes.current_tables import ADDED, Tables
 from fixtures.changes.history import HISTORY
 from fixtures.changes.pipeline import cli
@@ -207,6 +208,66 @@ def test_a_late_sink_gets_an_emptied_table_whose_records_have_expired(daemons: A
     expire(lakes.daemon, "shop.copy.t")
 
     lakes.expect_columns("t", ["id"], lakes.add("late"))
+
+
+@SLOW
+def test_an_expired_announcement_is_no_gap(daemons: Any, database: Any) -> None:  # noqa: F811
+    database.sql("CREATE TABLE copy.t (id int PRIMARY KEY); CREATE TABLE copy.idle (id int PRIMARY KEY); INSERT INTO copy.idle VALUES (1)")
+    lakes = Lakes(daemons([RETENTION]), source(database))
+    daemon, worker = lakes.daemon, lakes.worker
+    assert worker.create("files", FILES | {"path": "files"}).status == 201
+
+    def wait_for(*sinks: str) -> None:
+        for sink in sinks:
+            done = cli(daemon, "freshness", sink, "--until", "now", "--wait", "100s")
+            assert done.returncode == 0, done.stdout + done.stderr + cli(daemon, "why").stdout
+
+    def expect_no_report(*sinks: str) -> None:
+        for sink in sinks:
+            problems = worker.get(f"/v1/connectors/{sink}/health").body["problems"]
+            assert "shop.copy." not in json.dumps(problems), sink
+
+    # This group has agreed to no resynchronization.
+    wait_for("lake", "history", "files")
+    foreign = confluent_kafka.Consumer({"bootstrap.servers": daemon.bootstrap, "group.id": "foreign"})
+    foreign.commit(offsets=[confluent_kafka.TopicPartition("shop.copy.t", 0, 0)], asynchronous=False)
+    foreign.close()
+
+    database.sql("ALTER TABLE copy.idle ADD n int")
+    lakes.expect_columns("idle", ["id", "n"])
+    wait_for("lake", "history", "files")
+
+    # The stopped sink loses the announcement of this column.
+    worker.put("/connectors/history/stop")
+    worker.wait_for_states("history", "STOPPED")
+    database.sql("ALTER TABLE copy.t ADD n int")
+    lakes.expect_columns("t", ["id", "n"], lakes.warehouse)
+    wait_for("lake", "files")
+
+    for table in ("idle", "t"):
+        expire(daemon, f"shop.copy.{table}")
+    only_empty = {"topics.regex": "shop[.]copy[.]t"}
+    late = lakes.add("late", only_empty)
+    assert worker.create("late_files", FILES | only_empty | {"path": "late_files"}).status == 201
+
+    lakes.expect_columns("t", ["id", "n"], late)
+    assert [found.fields for found in announcements(daemon.bootstrap, "shop.copy.t")] == [["id", "n"]]
+    wait_for("lake", "files", "late", "late_files")
+    expect_no_report("history")
+
+    sinks = ("lake", "history", "files", "late", "late_files")
+    worker.put("/connectors/history/resume")
+    lakes.expect_columns("t", ["id", "n"], lakes.histories)
+    daemon.restart()
+    wait_for(*sinks)
+    expect_no_report(*sinks)
+    assert "copy.t: no row yet" in cli(daemon, "freshness", "lake", "--moment", "--wait", "100s").stdout
+
+    database.sql("INSERT INTO copy.t VALUES (1, 2); INSERT INTO copy.idle VALUES (2, 2)")
+    wait_for(*sinks)
+    expect_no_report(*sinks)
+    assert [count(warehouse, "t") for warehouse in (lakes.warehouse, lakes.histories, late)] == [1, 1, 1]
+    assert len(events(daemon.bootstrap, "shop.copy.t")) == 1
 
 
 @SLOW

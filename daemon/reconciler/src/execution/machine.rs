@@ -4,7 +4,7 @@ use super::{
     audit::{Auditor, Circumstances},
     command::{Command, Response},
     comparison::{Comparison, Scope},
-    logs::{absence::Absences, end_markers, refilling::Refilling, resumption},
+    logs::{absence::Absences, announcements::AnnouncementRequests, end_markers, refilling::Refilling, resumption},
     rejection::{Interruption, MAX_RUNS, Rejection},
     request::{Plan, ResyncRequest},
     run::Run,
@@ -65,6 +65,7 @@ struct SourceState {
     run: Option<Run>,
     refilling: Refilling,
     absences: Absences,
+    announcement_requests: AnnouncementRequests,
     listing: Listing,
     announced: News,
     doubt_signals: RepeatedSignals,
@@ -187,6 +188,7 @@ impl Reconciler {
         }
 
         if consumers.repairs.is_some() {
+            state.announcement_requests.send(&mut turn);
             turn.commands.push(Command::StoreRepairs(std::mem::take(&mut turn.repairs)));
         }
 

@@ -3,6 +3,7 @@
 mod application;
 mod change_log;
 mod decisions;
+mod empty_tables;
 mod mirror;
 mod new_target;
 mod plain;

@@ -13,6 +13,10 @@ pub struct LogRepairs {
     pub earlier_gaps: BTreeSet<String>,
     /// The consumer groups of the sinks that allow repairs. A group outlives its sink, and is no unknown consumer then.
     pub groups: BTreeSet<String>,
+    /// While the source has empty tables that were never announced, as after an upgrade: the sinks that were there first.
+    /// Only a later one needs their announcements.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier_sinks: Option<BTreeSet<String>>,
     /// The rows that are on their way.
     pub refills: Vec<Refill>,
 }

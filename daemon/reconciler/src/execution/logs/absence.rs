@@ -99,7 +99,12 @@ fn absences<'a>(turn: &Turn<'a>, sink: &Sink, empty_topics: Option<&EmptyTopics>
             (may_have_earlier_rows && is_read && position.is_none()).then_some(Absence::NeverWritten)
         }
         None if sink.subscription.contains(&record.topic) => Some(Absence::TopicDeleted),
-        Some(position) if has_expired_unread(position) => Some(Absence::Expired(position.start_offset)),
+        Some(position) if has_expired_unread(position) && !record.has_only_announcements() => {
+            Some(Absence::Expired(position.start_offset))
+        }
+        Some(position) if may_have_earlier_rows && record.has_only_announcements() && is_trimmed(position) => {
+            Some(Absence::NeverWritten)
+        }
         Some(position) if may_have_earlier_rows && empty_topics.is_some_and(|topics| topics.contain(position)) => {
             Some(Absence::NeverWritten)
         }
@@ -111,10 +116,14 @@ fn absences<'a>(turn: &Turn<'a>, sink: &Sink, empty_topics: Option<&EmptyTopics>
     without_gap.filter_map(|record| Some((record, absence(record)?))).collect()
 }
 
+/// Whether the partition has lost its first records, so that no search can show that it has never had a row.
+fn is_trimmed(position: &PartitionPosition) -> bool {
+    position.start_offset > position.first_offset
+}
+
 /// Whether the partition has had records, and all of them were deleted before the sink committed an offset.
 fn has_expired_unread(position: &PartitionPosition) -> bool {
-    let has_lost_records = position.start_offset > position.first_offset;
-    position.committed.is_none() && has_lost_records && position.start_offset >= position.stable_end_offset
+    position.committed.is_none() && is_trimmed(position) && position.start_offset >= position.stable_end_offset
 }
 
 fn report(turn: &mut Turn<'_>, sink: &Sink, record: &TableRecord, absence: Absence) {
