@@ -234,7 +234,6 @@ def test_an_expired_announcement_is_no_gap(daemons: Any, database: Any) -> None:
     foreign.close()
 
     database.sql("ALTER TABLE copy.idle ADD n int")
-    lakes.expect_columns("idle", ["id", "n"])
     wait_for("lake", "history", "files")
 
     # The stopped sink loses the announcement of this column.

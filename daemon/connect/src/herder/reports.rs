@@ -27,7 +27,7 @@ use levada_table_sync::{
 use levada_telemetry::secrets;
 use parking_lot::{Mutex, RwLock};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -283,8 +283,8 @@ impl TableKnowledge for TaskReports {
         Some(Arc::clone(&self.topic_claims))
     }
 
-    fn unwritten_topics(&self) -> Option<&UnwrittenTopics> {
-        Some(&self.unwritten_topics)
+    fn unwritten_topics<'a>(&'a self, task: &'a TaskId, topics: BTreeSet<String>) -> BoxFuture<'a, BTreeSet<String>> {
+        Box::pin(async move { self.unwritten_topics.among(&task.connector, topics).await.unwrap_or_default() })
     }
 
     fn kept_signals(&self, task: &TaskId) -> Vec<TaskSignal> {

@@ -33,11 +33,11 @@ pub(super) fn unwritten_topics<'a>(
     partitions: impl Iterator<Item = &'a TopicPartition>,
 ) -> BTreeSet<String> {
     let topics: BTreeSet<_> = partitions.map(|partition| partition.topic.to_string()).collect();
-    let Some(known) = shared.runtime.knowledge.unwritten_topics().filter(|_| !topics.is_empty()) else {
-        return BTreeSet::new();
-    };
+    if topics.is_empty() {
+        return topics;
+    }
 
-    shared.block_on(known.among(&shared.id.connector, topics)).unwrap_or_default()
+    shared.block_on(shared.runtime.knowledge.unwritten_topics(&shared.id, topics))
 }
 
 /// Gives [`TRIMMED`] to each partition without an offset, unless the sink is known to get all its events.

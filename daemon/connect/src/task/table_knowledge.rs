@@ -1,14 +1,11 @@
 //! What a task asks and tells the worker about its tables and topics.
 
 use super::status::TaskId;
-use crate::{
-    cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowClaims, store::TopicClaims,
-    unwritten_topics::UnwrittenTopics,
-};
+use crate::{cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TaskSignal};
 use levada_table_sync::{ReportUnfilled, Review, consistency::OtherMoments};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// What distinguishes the signals of a recreated topic from those of a restored one. Both have a new id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -94,9 +91,9 @@ pub trait TableKnowledge: Send + Sync {
         None
     }
 
-    /// Which topics have had only announcements.
-    fn unwritten_topics(&self) -> Option<&UnwrittenTopics> {
-        None
+    /// Those of a sink's `topics` that are known to have had only announcements.
+    fn unwritten_topics<'a>(&'a self, _task: &'a TaskId, _topics: BTreeSet<String>) -> BoxFuture<'a, BTreeSet<String>> {
+        Box::pin(std::future::ready(BTreeSet::new()))
     }
 
     /// The signals that the connector's earlier tasks have accepted, and that no offset records.
