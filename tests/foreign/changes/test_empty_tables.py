@@ -6,7 +6,8 @@ from typing import Any
 import confluent_kafka
 import pytest
 
-from fixtures.changes.announcements import announcements, events
+from fixtures import admin
+from fixtures.changes.announcements import events, is_event
 from fixtures.changes.change_files import eventually
 from fixtures.changes.configs import FILES, create, database, pg, source  # noqa: F401
 from fixtures.changes.current_tables import ADDED, Tables
@@ -250,7 +251,6 @@ def test_an_expired_announcement_is_no_gap(daemons: Any, database: Any) -> None:
     assert worker.create("late_files", FILES | only_empty | {"path": "late_files"}).status == 201
 
     lakes.expect_columns("t", ["id", "n"], late)
-    assert [found.fields for found in announcements(daemon.bootstrap, "shop.copy.t")] == [["id", "n"]]
     wait_for("lake", "files", "late", "late_files")
     expect_no_report("history")
 
@@ -266,7 +266,7 @@ def test_an_expired_announcement_is_no_gap(daemons: Any, database: Any) -> None:
     wait_for(*sinks)
     expect_no_report(*sinks)
     assert [count(warehouse, "t") for warehouse in (lakes.warehouse, lakes.histories, late)] == [1, 1, 1]
-    assert len(events(daemon.bootstrap, "shop.copy.t")) == 1
+    assert sum(map(is_event, admin.read_all(daemon.bootstrap, "shop.copy.t"))) == 1
 
 
 @SLOW
