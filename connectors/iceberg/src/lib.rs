@@ -41,6 +41,7 @@ mod preview;
 mod provisional;
 mod refill;
 mod registration;
+mod resend;
 mod round;
 mod route;
 mod row;

@@ -317,7 +317,7 @@ fn exclusion(owned: &Owned, lane: Option<&Lane>) -> Option<LeftOut> {
         _ if owned.partition.partition > 0 => Some(LeftOut::OtherSource),
         Some(lane) if lane.outage.is_some() => Some(LeftOut::Stopped),
         Some(lane) if lane.writer.current().is_some_and(|table| !table.is_on_main_branch()) => Some(LeftOut::OnBranch),
-        Some(lane) if lane.writer.is_staging() => Some(LeftOut::CatchingUp),
+        Some(lane) if lane.writer.withholds_rows() => Some(LeftOut::CatchingUp),
         Some(lane) if lane.is_skipping() || owned.next < owned.replay_end => Some(LeftOut::CatchingUp),
         _ => None,
     }

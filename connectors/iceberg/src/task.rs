@@ -575,7 +575,7 @@ impl Running {
             let safe = owned.first_buffered.map_or(consumed, |first| first.min(consumed));
 
             // A refill can end without a record.
-            let is_published = |lane: &Lane| lane.writer.exists() && !lane.writer.is_staging();
+            let is_published = |lane: &Lane| lane.writer.exists() && lane.writer.open_refill().is_none();
             let names_ended_refill =
                 owned.refill.is_some() && self.tables.get(&partition.topic).is_some_and(is_published);
 

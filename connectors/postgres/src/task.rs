@@ -145,7 +145,7 @@ impl SourceTask for PostgresSourceTask {
             reader.stored(lsn);
             match position {
                 Position { mirror: Some(mirror), .. } => reader.stored_scan(mirror.scanned),
-                Position { loaded: Some(loaded), .. } => reader.stored_loads(lsn, loaded),
+                Position { loaded: Some(loaded), refills, .. } => reader.stored_loads(lsn, loaded, refills),
                 _ => {}
             }
         }

@@ -221,7 +221,7 @@ fn a_withheld_table_stays_so_through_a_restart_before_its_next_row() {
     // The file before the announcement is still being written when that arrives.
     let mut lake = lake();
     lake.write_records(&records(0, "ccW"));
-    assert_eq!(open_refill(&lake), Some(OpenRefill(2)));
+    assert_eq!(open_refill(&lake), Some(OpenRefill::Staged(2)));
 
     lake.write_records(&records(3, "A"));
     lake.write_records(&records(4, "uuuu"));

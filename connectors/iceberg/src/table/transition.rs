@@ -145,9 +145,20 @@ pub(super) fn set_property<L: Link>(
     services: &Services,
     assignment: &Assignment,
 ) -> Result<(), Failure> {
+    set_property_if(target, (name, value), services, assignment, |_| true)
+}
+
+/// Like [`set_property`], provided that this `is_due` after a load.
+pub(super) fn set_property_if<L: Link>(
+    target: &mut Target<L>,
+    (name, value): (&str, Option<&str>),
+    services: &Services,
+    assignment: &Assignment,
+    is_due: impl Fn(&Target<L>) -> bool,
+) -> Result<(), Failure> {
     for _ in 0..MAX_ATTEMPTS {
         let metadata = target.reload(services, assignment)?;
-        if metadata.properties.get(name).map(String::as_str) == value {
+        if metadata.properties.get(name).map(String::as_str) == value || !is_due(target) {
             return Ok(());
         }
 

@@ -319,9 +319,14 @@ impl Writer {
         with_log!(self, |log| log.announcements.note(&log.table, announced), ());
     }
 
-    /// The refill whose end the table's readers wait for.
+    /// The refill whose end the table waits for.
     pub(crate) fn open_refill(&self) -> Option<OpenRefill> {
-        with_log!(self, |log| log.refill(), None).map(|refill| OpenRefill(refill.staging.offset))
+        with_log!(self, |log| log.open_refill(), None)
+    }
+
+    /// Whether a refill keeps the table's present rows from its readers.
+    pub(crate) fn withholds_rows(&self) -> bool {
+        self.is_staging() || matches!(self.open_refill(), Some(OpenRefill::Staged(_)))
     }
 
     /// Whether a refill keeps values that have to be erased within `limit`.

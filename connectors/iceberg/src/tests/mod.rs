@@ -17,5 +17,6 @@ mod moments;
 mod refills;
 mod replaced_columns;
 mod requests;
+mod resends;
 mod schemas;
 mod stored_offsets;

@@ -25,7 +25,7 @@ const OLD: [&str; 2] = ["r id id=1,v=1", "r id id=2,v=2"];
 const OLD_ROWS: [&str; 2] = ["1|1|r|0", "2|2|r|1"];
 
 /// Like [`change`]. The operation `begin` is a refill's truncation, and `end` is its end marker. `wrong` is an
-/// announcement that begins one.
+/// announcement that begins one, and `resend` is the truncation of one in step.
 pub(super) fn marked(topic: &str, offset: i64, line: &str) -> SinkRecord {
     let mut record = if line == END {
         let headers = RefillMark::End(DeleteLimit::OnePercent).headers();
@@ -33,6 +33,10 @@ pub(super) fn marked(topic: &str, offset: i64, line: &str) -> SinkRecord {
     } else if line.starts_with("wrong") {
         let mut record = announcement(topic, offset, line, Description::default());
         record.headers.push(Header::clone(&RefillMark::Begin.headers()[0]));
+        record
+    } else if let Some(row) = line.strip_prefix("resend") {
+        let mut record = marked(topic, offset, &format!("begin{row}"));
+        record.headers.push(RefillMark::in_step_header());
         record
     } else if let Some(row) = line.strip_prefix("begin") {
         SinkRecord { headers: RefillMark::Begin.headers(), ..change(topic, offset, &format!("t{row}")) }
@@ -123,6 +127,7 @@ impl Pipeline {
         let table = self.warehouse.table(TABLE).unwrap();
         assert_eq!(table.metadata().refs.keys().collect::<Vec<_>>(), ["main"]);
         assert!(!table.metadata().properties.contains_key("levada.refill"));
+        assert!(!table.metadata().properties.contains_key("levada.resend"));
         assert!(self.run.context.problems().is_empty(), "{:?}", self.run.context.problems());
     }
 }

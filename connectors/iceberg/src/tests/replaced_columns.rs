@@ -25,8 +25,8 @@ const OLD_ROWS: [&str; 2] = ["1|1|r|0", "2|2|r|1"];
 
 /// The gaps that a worker stores.
 #[derive(Default)]
-struct Gaps {
-    is_stored: AtomicBool,
+pub(super) struct Gaps {
+    pub is_stored: AtomicBool,
     is_dismissed: AtomicBool,
 }
 
@@ -62,21 +62,27 @@ impl SinkTaskContext for Gaps {
     }
 }
 
-struct Sink {
-    warehouse: Warehouse,
+/// A sink whose worker responds to [`HasOpenGap`].
+pub(super) struct Sink {
+    pub warehouse: Warehouse,
     keys: &'static [(&'static str, &'static str)],
-    gaps: Arc<Gaps>,
-    group: GroupOffsets,
+    pub gaps: Arc<Gaps>,
+    pub group: GroupOffsets,
     run: SinkRun,
 }
 
 impl Sink {
-    /// A sink that has got an update with another type. If it `crashes`, it has done so before reporting that.
-    fn retyped(keys: &'static [(&'static str, &'static str)], crashes: bool) -> Self {
+    pub(super) fn new(keys: &'static [(&'static str, &'static str)]) -> Self {
         let warehouse = Warehouse::new();
         let mut sink =
             Self { run: warehouse.task(keys), warehouse, keys, gaps: Arc::default(), group: GroupOffsets::new() };
         sink.restart();
+        sink
+    }
+
+    /// A sink that has got an update with another type. If it `crashes`, it has done so before reporting that.
+    fn retyped(keys: &'static [(&'static str, &'static str)], crashes: bool) -> Self {
+        let mut sink = Self::new(keys);
         sink.run.put(&[marked(TOPIC, 0, "r id id=1,v=1"), marked(TOPIC, 1, "r id id=2,v=2")]).unwrap();
         sink.commit();
 
@@ -94,7 +100,7 @@ impl Sink {
         sink
     }
 
-    fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.run = self.warehouse.task(self.keys);
         self.run.task = Box::new(IcebergTask::with_catalog(Arc::clone(&self.warehouse.catalog) as _));
         self.run.task.start(Arc::clone(&self.gaps) as _, self.warehouse.config(self.keys)).unwrap();
@@ -105,7 +111,7 @@ impl Sink {
         self.run.commit(&mut self.group).unwrap();
     }
 
-    fn send(&mut self, offset: i64, line: &str) {
+    pub(super) fn send(&mut self, offset: i64, line: &str) {
         self.run.put(&[marked(TOPIC, offset, line)]).unwrap();
         self.commit();
     }

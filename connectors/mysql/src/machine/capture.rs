@@ -244,7 +244,13 @@ impl Capture {
     }
 
     /// Emits the truncation that precedes a read of all rows. That of a new mask takes effect at once (invariant 16).
-    pub(super) fn begin_refill(&mut self, table: &Table, moment: &EventTime) {
+    ///
+    /// Only rows that are read `in_parts` have the values of their places in the stream.
+    pub(super) fn begin_refill(&mut self, table: &Table, moment: &EventTime, in_parts: bool) {
+        // The announcement settles the table's findings.
+        if !in_parts || !self.announcer.vouches_for(self.history.tracker.histories(), &table.name) {
+            self.offset.refills.forbid_in_step(&table.name);
+        }
         self.announce(table, Announcer::before_resync);
 
         // The snapshot at a start precedes the scan that would show whether a rule is new.

@@ -6,7 +6,7 @@ use crate::{
 };
 use levada_connector_api::{SourceOffset, verify::StoredOffsets};
 use levada_connector_debezium::offset::{Resync, histories};
-use levada_table_sync::{Continuity, Histories, Outline, UnreadTables, source::Phase};
+use levada_table_sync::{Continuity, Histories, Outline, Unread, UnreadTables, source::Phase};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -39,7 +39,11 @@ pub(crate) fn unread_tables(offset: &SourceOffset) -> UnreadTables {
     let waiting = blocking.tables.into_iter().map(|request| request.table);
     // A refill stays open if its snapshot is aborted.
     let waiting = waiting.chain(refills.open().cloned());
-    UnreadTables::Named(loads.into_values().map(|load| load.table).chain(waiting).collect())
+    let unread = loads.into_values().map(|load| load.table).chain(waiting).map(|table| {
+        let unread = Unread::of(refills.is_in_step(&table));
+        (table, unread)
+    });
+    UnreadTables::Named(unread.collect())
 }
 
 /// The state.

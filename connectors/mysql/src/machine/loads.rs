@@ -24,6 +24,12 @@ pub(super) fn key_columns(table: &Table) -> Vec<&str> {
     table.primary_key.iter().filter_map(|index| table.columns.get(*index)).map(|column| column.name.as_str()).collect()
 }
 
+/// Whether a load could read a table, in the place of any earlier one.
+pub(super) fn has_room_for(table: &Table, capture: &Capture) -> bool {
+    let others = capture.offset.loads.values().filter(|load| load.table != table.name);
+    capture.load_limits.is_some() && is_divisible(table) && others.count() < MAX_LOADS
+}
+
 /// Called before a snapshot reads all rows of a table, which supersedes an earlier load. Returns whether a new load
 /// reads them.
 pub(super) fn take_over(table: &Table, capture: &mut Capture) -> bool {
@@ -43,11 +49,11 @@ fn begin(table: &Table, is_trial: bool, capture: &mut Capture) -> bool {
     capture.streamed_keys.forget(&table.name);
     capture.load_plans.remove(&table.name);
 
-    if capture.load_limits.is_none() || !is_divisible(table) || loads.len() >= MAX_LOADS {
+    if !has_room_for(table, capture) {
         return false;
     }
 
-    loads.insert(id, Load { table: table.name.clone(), cursor: None, is_trial });
+    capture.offset.loads.insert(id, Load { table: table.name.clone(), cursor: None, is_trial });
     capture.streamed_keys.watch(&table.name);
     true
 }
@@ -79,6 +85,7 @@ pub(super) fn abort(id: u64, table: &str, capture: &mut Capture) {
     let now_ms = capture.now_ms();
     capture.history.tracker.streamed(table, StreamEvent::Unlogged(Unlogged::Skipped), now_ms);
     capture.history.note_unread(table);
+    capture.offset.refills.forbid_in_step(table);
 
     remove(id, capture);
 }

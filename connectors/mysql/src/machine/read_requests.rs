@@ -1,12 +1,14 @@
 //! Where each kind of read keeps its requests.
 
 use super::{capture::Capture, incremental};
-use crate::error::Error;
+use crate::{error::Error, offset::Offset};
 use levada_connector_debezium::signal::TableRequest;
+use levada_table_format::records::DeleteLimit;
 use levada_table_sync::source::{
     Phase,
     scheduler::{Purpose, waiting_copies},
 };
+use std::collections::BTreeSet;
 
 /// The maximum number of keys in a part.
 const PART_KEYS: usize = 256;
@@ -14,6 +16,9 @@ const PART_KEYS: usize = 256;
 /// Requests a blocking snapshot of tables.
 pub(super) fn request_whole(capture: &mut Capture, tables: Vec<TableRequest>) {
     for table in tables {
+        // The reason may be that the topic lacks changes.
+        capture.offset.refills.forbid_in_step(&table.table);
+
         let queue = capture.offset.blocking.get_or_insert_default();
         // The first table may be partly read.
         if !queue.tables.iter().skip(usize::from(queue.last.is_some())).any(|waiting| *waiting == table) {
@@ -50,6 +55,30 @@ pub(super) fn request_resync(capture: &mut Capture, table: String, truncates: bo
 
         request_whole(capture, vec![TableRequest { table, filter: None }]);
     }
+}
+
+/// Requests a truncation and all rows of each table. The refill of a table that is right so far may be in step.
+pub(super) fn request_refills(capture: &mut Capture, tables: Vec<(String, DeleteLimit)>) {
+    let has_loads = capture.load_limits.is_some() && capture.offset.initial.is_none();
+    let copying: BTreeSet<_> = copying(&capture.offset).cloned().collect();
+
+    for (table, limit) in tables {
+        let is_vouched = capture.announcer.vouches_for(capture.history.tracker.histories(), &table);
+        request_resync(capture, table.clone(), true);
+
+        capture.offset.refills.request(&table, limit);
+        if has_loads && is_vouched && !copying.contains(&table) {
+            capture.offset.refills.allow_in_step(&table);
+        }
+    }
+}
+
+/// The tables of a change log whose topics lack rows until a read has ended.
+pub(super) fn copying(offset: &Offset) -> impl Iterator<Item = &String> {
+    let blocking = offset.blocking.iter().flat_map(|queue| &queue.tables).map(|request| &request.table);
+    let read = offset.loads.values().map(|load| &load.table).chain(blocking).chain(offset.refills.open());
+
+    read.filter(|table| !offset.refills.is_in_step(table))
 }
 
 /// The reads of whole tables that are waiting or running.

@@ -6,7 +6,7 @@ use super::{
     capture::{Capture, Notice},
     command::{Command, ReadCommand, ReadResponse, View},
     parts::Parts,
-    read_requests::request_whole,
+    read_requests::{copying, request_whole},
     snapshot::Snapshot,
     timers::Now,
 };
@@ -230,11 +230,8 @@ impl Reads {
         }
 
         let cascaded = capture.history.tracker.cascades().filter(|(.., is_reached)| *is_reached);
-        let blocking = offset.blocking.iter().flat_map(|queue| &queue.tables).map(|request| &request.table);
-        let read = offset.loads.values().map(|load| &load.table).chain(blocking).chain(offset.refills.open());
-
         let cascaded = cascaded.map(|(table, ..)| (table.to_string(), Reason::Cascade));
-        Some(cascaded.chain(read.map(|table| (table.clone(), Reason::Copying))).collect())
+        Some(cascaded.chain(copying(offset).map(|table| (table.clone(), Reason::Copying))).collect())
     }
 
     /// Puts the progress of a snapshot into the offset. Returns whether a task could resume from that offset.

@@ -87,12 +87,7 @@ impl Signals {
                 SignalEffect::ListTables => return capture.commands.push_back(Command::ListTables),
                 SignalEffect::ReadInChunks(tables) => incremental::request(capture, tables),
                 SignalEffect::ReadBlocking(tables) => read_requests::request_whole(capture, tables),
-                SignalEffect::ReplaceRows(tables) => {
-                    for (table, limit) in tables {
-                        capture.offset.refills.request(&table, limit);
-                        read_requests::request_resync(capture, table, true);
-                    }
-                }
+                SignalEffect::ReplaceRows(tables) => read_requests::request_refills(capture, tables),
                 SignalEffect::ResyncRequested => capture.history.request_scan(),
                 SignalEffect::RetryReads => reads.parts.scheduler.retry_all(),
                 SignalEffect::StopChunks(patterns) => {

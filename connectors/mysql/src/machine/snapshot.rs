@@ -211,7 +211,8 @@ impl Snapshot {
 
         if truncates {
             self.release(SnapshotMark::LastInTable, capture);
-            capture.begin_refill(&table, &self.moment);
+            let in_parts = may_be_loaded && table.key.is_some() && loads::has_room_for(&table, capture);
+            capture.begin_refill(&table, &self.moment, in_parts);
         } else if replaces_rows && !is_repeated {
             let now_ms = capture.now_ms();
             capture.history.tracker.streamed(&table.name, StreamEvent::SkippedTruncation, now_ms);

@@ -658,6 +658,7 @@ impl Machine {
             unsettled.extend(self.reads.unsettled(&self.capture)?);
         }
 
+        let in_chunks = offset.incremental.tables.iter().map(|request| &request.table);
         Some(Boundary {
             unsettled,
             reselected: BTreeMap::new(),
@@ -665,7 +666,7 @@ impl Machine {
             time_ms: offset.ts_sec.map_or(self.capture.now_ms(), |seconds| seconds.saturating_mul(1000)),
             reached: None,
             incomplete: Vec::new(),
-            resending: offset.incremental.tables.iter().map(|request| request.table.clone()).collect(),
+            resending: in_chunks.chain(offset.refills.in_step()).cloned().collect(),
             cascaded: history.tracker.cascades().map(|(_, id, ..)| id).collect(),
         })
     }

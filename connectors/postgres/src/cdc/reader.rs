@@ -8,7 +8,7 @@ use super::{
     shell,
 };
 use crate::error::Error;
-use levada_connector_debezium::queue::Popped;
+use levada_connector_debezium::{queue::Popped, refills::Refills};
 use levada_table_sync::StreamGap;
 use std::{
     sync::Arc,
@@ -49,8 +49,8 @@ impl Reader {
     }
 
     /// Records which tables a change log had read in the offset that it has stored at `lsn`.
-    pub(crate) fn stored_loads(&self, lsn: u64, loaded: crate::offset::Loaded) {
-        *self.shared.stored_loads() = Some((lsn, loaded));
+    pub(crate) fn stored_loads(&self, lsn: u64, loaded: crate::offset::Loaded, refills: Refills) {
+        *self.shared.stored_loads() = Some((lsn, loaded, refills));
     }
 
     /// Records that a mirror has stored a scan of the catalog at `lsn`, and all changes before it.

@@ -13,6 +13,7 @@ use crate::{
 use levada_connector_debezium::{
     progress::ProgressTracker,
     queue::{Queue, Weighed},
+    refills::Refills,
 };
 use std::{
     collections::BTreeSet,
@@ -51,7 +52,7 @@ pub(super) struct Shared {
     stop: watch::Sender<bool>,
     stored: AtomicU64,
     stored_changed: Notify,
-    stored_loads: Mutex<Option<(u64, Loaded)>>,
+    stored_loads: Mutex<Option<(u64, Loaded, Refills)>>,
     published: Mutex<Option<Published>>,
     timeline: AtomicI64,
 }
@@ -114,8 +115,8 @@ impl Shared {
         self.stored_changed.notify_one();
     }
 
-    /// The last committed position of a change log, and the tables that it had read by then.
-    pub(super) fn stored_loads(&self) -> MutexGuard<'_, Option<(u64, Loaded)>> {
+    /// The last committed position of a change log, the tables that it had read by then, and its refills.
+    pub(super) fn stored_loads(&self) -> MutexGuard<'_, Option<(u64, Loaded, Refills)>> {
         self.stored_loads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

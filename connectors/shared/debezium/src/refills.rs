@@ -5,7 +5,10 @@ use crate::absent_key::UsedKeys;
 use levada_connector_api::{Header, Schema, SourceRecord, Value, packed::PolledRecord};
 use levada_table_format::records::{DeleteLimit, RefillMark};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The member of an offset that has the [`Refills`].
 pub const REFILLS: &str = "levada_refills";
@@ -18,6 +21,10 @@ pub struct Refills {
     open: BTreeMap<String, DeleteLimit>,
     /// The limits of the requests whose refills have not begun.
     requested: BTreeMap<String, DeleteLimit>,
+    /// The requested or open refills that are [in step](RefillMark::is_in_step). Apart from the truncations that say so,
+    /// their topics give their tables' rows.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    in_step: BTreeSet<String>,
     /// Whether the pending reads follow a gap in the stream, or replace the rows of an earlier source.
     follows_gap: bool,
     /// The keys that an end marker must not have. They are collected while any refill is open.
@@ -40,9 +47,38 @@ impl Refills {
         self.requested.insert(table.to_owned(), limit);
     }
 
+    /// Lets a requested refill be in step. The table's topic must give its rows so far, so any unfinished read must be in
+    /// step too.
+    pub fn allow_in_step(&mut self, table: &str) {
+        if !self.follows_gap {
+            self.in_step.insert(table.to_owned());
+        }
+    }
+
+    /// Makes the requested or open refill of a table an ordinary one. That is always safe.
+    pub fn forbid_in_step(&mut self, table: &str) {
+        self.in_step.remove(table);
+    }
+
+    /// Does so for all tables that are not selected.
+    pub fn retain_in_step(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.in_step.retain(|table| is_kept(table));
+    }
+
+    /// Whether a table has a requested or open refill that is in step.
+    pub fn is_in_step(&self, table: &str) -> bool {
+        self.in_step.contains(table)
+    }
+
+    /// The tables that have one.
+    pub fn in_step(&self) -> &BTreeSet<String> {
+        &self.in_step
+    }
+
     /// Notes that the server may be another one than the consumers' rows came from (invariant 15).
     pub fn note_gap(&mut self) {
         self.follows_gap = true;
+        self.in_step.clear();
     }
 
     /// Begins a refill, and returns the headers of its truncation. Unless it `keeps_old_rows`, the truncation takes
@@ -51,6 +87,7 @@ impl Refills {
         let requested = self.requested.remove(table);
         let interrupted = self.open.remove(table);
         if !keeps_old_rows {
+            self.forbid_in_step(table);
             return Vec::new();
         }
 
@@ -60,7 +97,10 @@ impl Refills {
         let limit = requested.unwrap_or(unrequested);
 
         self.open.insert(table.to_owned(), limit);
-        RefillMark::begin(limit)
+
+        let mut headers = RefillMark::begin(limit);
+        headers.extend(self.is_in_step(table).then(RefillMark::in_step_header));
+        headers
     }
 
     /// Called with each batch of records, before the offset after them is taken.
@@ -84,6 +124,10 @@ impl Refills {
         let headers = RefillMark::End(self.open.remove(table)?).headers();
         let mut marker = SourceRecord { headers, ..SourceRecord::new(Arc::clone(topic), Value::Null) };
 
+        if !self.requested.contains_key(table) {
+            self.in_step.remove(table);
+        }
+
         self.used_keys.observe(batch);
         if let Some(key) = key_schema.and_then(|schema| self.used_keys.absent(topic, schema)) {
             marker.key = key;
@@ -96,6 +140,7 @@ impl Refills {
     /// Called while no read is pending. Forgets what only applied to the earlier ones.
     pub fn settle(&mut self) {
         self.requested.clear();
+        self.in_step.retain(|table| self.open.contains_key(table));
         self.follows_gap = false;
     }
 
@@ -103,6 +148,7 @@ impl Refills {
     /// a new refill.
     pub fn retain(&mut self, is_captured: impl Fn(&str) -> bool) {
         self.open.retain(|table, _| is_captured(table));
+        self.retain_in_step(is_captured);
     }
 
     /// Whether the consumers of a table wait for an end marker.
@@ -146,6 +192,35 @@ mod tests {
 
             assert_eq!(end(&mut refills), Some(RefillMark::End(expected)));
             assert_eq!(refills.to_json(), None);
+        }
+    }
+
+    #[test]
+    fn a_refill_is_in_step_only_if_the_topic_has_given_the_rows_throughout() {
+        type Step = fn(&mut Refills);
+        let nothing: Step = |_| {};
+        let begin: Step = |refills| drop(refills.begin("t", true));
+
+        let cases: [(Step, Step, bool); 6] = [
+            (nothing, nothing, true),
+            (nothing, begin, true),
+            (Refills::note_gap, nothing, false),
+            (nothing, Refills::note_gap, false),
+            (nothing, |refills| refills.forbid_in_step("t"), false),
+            (nothing, |refills| drop(refills.begin("t", false)), false),
+        ];
+        for (index, (before, after, expected)) in cases.into_iter().enumerate() {
+            let mut refills = Refills::default();
+            before(&mut refills);
+            refills.request("t", DeleteLimit::OnePercent);
+            refills.allow_in_step("t");
+            after(&mut refills);
+
+            let mut refills = Refills::from_json(refills.to_json().as_ref());
+            assert_eq!(RefillMark::is_in_step(&refills.begin("t", true).into()), expected, "case {index}");
+
+            end(&mut refills);
+            assert!(!refills.is_in_step("t"), "case {index}");
         }
     }
 

@@ -54,7 +54,7 @@ pub use source::topics::{ClusterTopics, UsedTopics, free_topic, hashed_topic};
 pub use stream::{
     clock_skew::ClockSkew,
     commit_clock::CommitClock,
-    evidence::{Probes, SourceEvidence, UnreadTables},
+    evidence::{Probes, SourceEvidence, Unread, UnreadTables},
     gap::{Resumption, StreamGap},
     server_run::ServerRun,
 };

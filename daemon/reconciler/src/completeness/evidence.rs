@@ -38,13 +38,8 @@ pub(crate) fn of_log(facts: &TableFacts, log: &CopyFacts, unread: &UnreadTables)
     present([
         (Reason::Repair, log.is_refilling || facts.awaits_marker(log)),
         (Reason::Outdated, facts.needs_rows(log)),
-        (Reason::Snapshot, is_unread(facts, unread)),
+        (Reason::Snapshot, unread.get(&facts.record.table).is_some()),
     ])
-}
-
-/// Whether the source says that a table's topic lacks the rows of a read.
-pub(crate) fn is_unread(facts: &TableFacts, unread: &UnreadTables) -> bool {
-    matches!(unread, UnreadTables::Named(names) if names.contains(&facts.record.table))
 }
 
 /// What the states and the reports of a source and one of its sinks say about their tables.

@@ -12,7 +12,6 @@
 //! apart from its first read.
 
 use super::{
-    evidence::is_unread,
     moment::{Floors, Rows},
     open_refills::OpenRefills,
     wall_clock::WallClock,
@@ -25,7 +24,7 @@ use levada_status::{
     standing::{Reason, TableStanding},
 };
 use levada_table_format::records::OpenRefill;
-use levada_table_sync::{Probes, Revision, TableRecord, UnreadTables, kinds};
+use levada_table_sync::{Probes, Revision, TableRecord, Unread, UnreadTables, kinds};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -139,6 +138,8 @@ pub struct CopySample {
     resyncs: u32,
     /// Whether a change log may be among the unread tables. A source with very many names only some.
     may_be_unread: bool,
+    /// Whether its source sends it again in a refill that leaves its [`Rows`] right.
+    pub(crate) is_read_in_step: bool,
     /// The oldest change that is not settled.
     cause: Option<String>,
     /// The revision of the table's last change without row events.
@@ -170,6 +171,7 @@ impl CopySample {
     pub(crate) fn of_log(facts: &TableFacts, log: &CopyFacts, topics: Vec<String>, unread: &UnreadTables) -> Self {
         let is_incomplete = facts.is_incomplete(log);
         let may_be_unread = unread.may_contain(&facts.record.table);
+        let read = unread.get(&facts.record.table);
 
         Self {
             table: facts.record.table.clone(),
@@ -179,8 +181,9 @@ impl CopySample {
             sent: facts.own.sent,
             resyncs: facts.record.resyncs,
             may_be_unread,
+            is_read_in_step: read == Some(Unread::InStep),
             last_change: facts.record.revision,
-            rows: Rows::of(facts, log, is_unread(facts, unread)),
+            rows: Rows::of(facts, log, read == Some(Unread::Lacking)),
             ..Self::default()
         }
     }
@@ -200,6 +203,12 @@ impl CopySample {
             self.reasons.insert(reason);
             self.rows.reasons.insert(reason);
         }
+    }
+
+    /// Adds the reason of a refill. One that `is_in_step` does not speak against its rows.
+    pub(crate) fn add_refill(&mut self, is_in_step: bool) {
+        self.reasons.insert(Reason::Snapshot);
+        self.rows.reasons.extend((!is_in_step).then_some(Reason::Snapshot));
     }
 
     /// Its standing, apart from its time.
@@ -431,6 +440,21 @@ mod tests {
     }
 
     #[test]
+    fn a_refill_in_step_leaves_only_the_rows_without_doubt() {
+        let facts = TableFacts::default();
+
+        for (read, doubt) in [(Unread::InStep, None), (Unread::Lacking, Some(Reason::Snapshot))] {
+            let unread = UnreadTables::Named([(facts.record.table.clone(), read)].into());
+            let mut copy = CopySample::of_log(&facts, &CopyFacts::default(), Vec::new(), &unread);
+            assert_eq!(copy.rows.doubt(), doubt);
+
+            copy.add_refill(copy.is_read_in_step);
+            assert_eq!(copy.rows.doubt(), doubt);
+            assert_eq!(copy.standing().doubt(), Some(Reason::Snapshot));
+        }
+    }
+
+    #[test]
     fn an_open_refill_has_lost_its_end_only_once_the_sink_has_all_of_a_finished_read() {
         for (is_unread, committed, gaps) in [(true, 5, 0), (false, 4, 0), (false, 5, 1)] {
             let mut freshness = Freshness::default();
@@ -438,7 +462,7 @@ mod tests {
                 let (mut sample, position) = idle(now);
                 sample.copies[0].may_be_unread = is_unread;
 
-                freshness.observe_refills(&[("t".to_owned(), OpenRefill(refill))].into(), now);
+                freshness.observe_refills(&[("t".to_owned(), OpenRefill::Staged(refill))].into(), now);
                 freshness.observe(&sample, &[SinkPosition { committed, ..position }], true, now);
                 assert_eq!(freshness.copies["t"].as_of, None);
                 freshness.take_lost_ends().len()

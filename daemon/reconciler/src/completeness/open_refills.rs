@@ -26,6 +26,11 @@ impl OpenRefills {
         topics.iter().any(|topic| self.0.contains_key(topic))
     }
 
+    /// Whether such a table follows its source meanwhile.
+    pub(crate) fn are_in_step(&self, topics: &[String]) -> bool {
+        topics.iter().filter_map(|topic| self.0.get(topic)).all(|(refill, _)| matches!(refill, OpenRefill::InStep(_)))
+    }
+
     /// What speaks against such a table. An observation adds it last, because a doubt would hide a lost end marker.
     pub(crate) fn reason(&self, topics: &[String]) -> Option<Reason> {
         self.contain(topics).then_some(Reason::Snapshot)
@@ -36,9 +41,12 @@ impl OpenRefills {
         let mut open = topics.iter().filter_map(|topic| self.0.get_key_value(topic));
         let (topic, (refill, _)) = open.find(|(_, (_, seen_ms))| *seen_ms < written_until_ms)?;
 
-        let text = format!(
-            "it shows the earlier rows of {table}, because topic {topic} has not delivered the end of a resynchronization"
-        );
+        let effect = match refill {
+            OpenRefill::Staged(_) => "shows the earlier rows",
+            OpenRefill::InStep(_) => "may have surplus or outdated rows",
+        };
+        let text =
+            format!("it {effect} of {table}, because topic {topic} has not delivered the end of a resynchronization");
         let gap = Diagnostic::degraded(text).with_kind(DiagnosticKind::INCOMPLETE_FILES);
         Some(gap.with_table(table).with_topic(topic).observed(refill.to_string()))
     }

@@ -154,15 +154,18 @@ impl Freshness {
             copy.reasons.extend(evidence.of(&copy.table, &copy.topics));
             evidence.add_to(&mut copy.rows, &copy.table, &copy.topics);
 
-            let since =
-                [self.is_truncated(copy).then_some(Reason::Snapshot), is_restarted.then_some(Reason::Unchecked)];
-            copy.add_reasons(since.into_iter().flatten());
+            if self.is_truncated(copy) {
+                copy.add_refill(copy.is_read_in_step);
+            }
+            copy.add_reasons(is_restarted.then_some(Reason::Unchecked));
         }
     }
 
     fn add_open_refills(&self, sample: &mut Sample) {
         for copy in &mut sample.copies {
-            copy.add_reasons(self.open_refills.reason(&copy.topics));
+            if self.open_refills.contain(&copy.topics) {
+                copy.add_refill(self.open_refills.are_in_step(&copy.topics));
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 //! A query takes the change with the highest `__offset` for each key. So that number only grows, also after the topic was
 //! recreated or the offsets were reset.
 
-use super::loss::Loss;
+use super::{loss::Loss, resend};
 use crate::{
     assignment::{Assignment, Owned, Slot},
     config::{Settings, TableSettings},
@@ -12,6 +12,7 @@ use crate::{
     offsets::{self, Numbering, Offsets, Origin},
     provisional::is_provisional,
     refill::Refill,
+    resend::Resend,
     row::replacement::replaced_column,
     staging::RESYNC_BRANCH,
     table::{
@@ -77,6 +78,11 @@ pub(crate) trait LogMode: Send + Sized {
         assignment: &Assignment,
     ) -> Result<(), Failure>;
 
+    /// Whether the table would have the same columns after this truncation.
+    fn keeps_columns(_target: &LogTarget<Self>, _truncation: &Event<'_>, _settings: &Settings) -> bool {
+        false
+    }
+
     /// Takes the former columns of the announcement at `offset`.
     fn take_former_columns(
         _table: &mut LogSink<Self>,
@@ -135,6 +141,8 @@ pub(crate) struct LogLink<M> {
     pub origin: Origin,
     /// Set while rows are staged.
     pub refill: Option<Refill>,
+    /// Set during a refill in step that is not staged. `refill` outranks it.
+    pub resend: Option<Resend>,
     /// What is added to the offsets of the buffered records.
     pub base: i64,
     /// Whether a buffered change deletes or overwrites values that an erasure has to remove.
@@ -157,6 +165,7 @@ impl<M: LogMode> Link for LogLink<M> {
 
     fn refresh(target: &mut Target<Self>, metadata: &mut Arc<TableMetadata>, _: &Services) -> Result<bool, Failure> {
         target.link.refill = Refill::of_branch(metadata, &target.published_branch);
+        target.link.resend = Resend::read(metadata, &target.published_branch);
         target.staging = target.link.refill.as_ref().map(|refill| refill.staging);
 
         if let Some(staging) = target.staging {
@@ -220,6 +229,7 @@ impl<M: LogMode> Link for LogLink<M> {
             change.set_properties.extend([refill.outdating(now_ms()).property()]);
         }
 
+        resend::complete(target, change);
         M::complete(target, change)
     }
 
@@ -258,6 +268,7 @@ impl<M: LogMode> LogLink<M> {
             topic: Arc::clone(topic),
             origin,
             refill: None,
+            resend: None,
             base: 0,
             buffers_overwrite: false,
             unreported: replaced.map(Loss::ReplacedColumn),

@@ -1,7 +1,7 @@
 //! What the two kinds of table with `preset=changes` share.
 //!
-//! A [`LogWriter`] takes the records of one topic. It follows each `announcement`, stages each `refill`, and leaves the
-//! changes themselves to its [`LogMode`]. The `link` numbers those, and finds each `loss` among them.
+//! A [`LogWriter`] takes the records of one topic. It follows each `announcement`, stages each `refill` or takes it as a
+//! `resend`, and leaves the changes themselves to its [`LogMode`]. The `link` numbers those, and finds each `loss` among them.
 
 pub(super) mod alteration;
 mod announcement;
@@ -9,6 +9,7 @@ mod definition;
 mod link;
 mod loss;
 pub(super) mod refill;
+mod resend;
 mod skips;
 mod writer;
 

@@ -18,6 +18,7 @@ use crate::{
     event::{Action, Event},
     offsets::Offsets,
     refill::{self, Refill},
+    resend,
     staging::{RESYNC_BRANCH, Staging},
     table::{
         Services, now_ms,
@@ -230,7 +231,7 @@ fn storing<M>(
 }
 
 /// `None` if the worker does not say.
-fn has_open_gap(topic: &str, services: &Services) -> Option<bool> {
+pub(super) fn has_open_gap(topic: &str, services: &Services) -> Option<bool> {
     let request = HasOpenGap { topic: topic.to_owned() };
     request.call(|name, request| services.context.extension(name, request)).ok()?
 }
@@ -266,7 +267,7 @@ fn delete_superseded<M>(target: &LogTarget<M>, services: &Services) {
 }
 
 /// Whether a branch has rows to keep, and nothing prevents that.
-fn can_stage(metadata: &TableMetadata, branch: &str) -> bool {
+pub(super) fn can_stage(metadata: &TableMetadata, branch: &str) -> bool {
     let has_branches = !metadata.properties.keys().any(|key| key.starts_with(NESSIE_PROPERTIES));
     let is_branch_taken = Refill::read(metadata).is_some();
 
@@ -287,8 +288,14 @@ fn publish<M: LogMode>(
 
         let table = loaded(target.table.as_ref())?;
         let schema = staging.schema_to_publish(metadata, table.metadata().schema()?)?;
-        let mut change = with_marker(&target.offsets, ending).into_change(metadata, &target.offsets_key);
+        let offsets = match ending {
+            Ending::Marker(offset) => past_marker(&target.offsets, offset),
+            Ending::Truncation | Ending::Early => target.offsets.clone(),
+        };
+
+        let mut change = offsets.into_change(metadata, &target.offsets_key);
         change.remove_properties.push(refill::PROPERTY.to_owned());
+        change.remove_properties.extend(target.link.resend.map(|_| resend::PROPERTY.to_owned()));
 
         if ending == Ending::Truncation || target.link.refill.as_ref().is_some_and(|refill| !refill.is_announced) {
             M::complete_refill(target, &mut change)?;
@@ -307,9 +314,9 @@ fn publish<M: LogMode>(
 }
 
 /// Notes that the offsets up to an end marker have no change, which a later sink would otherwise miss.
-fn with_marker(offsets: &Offsets, ending: Ending) -> Offsets {
+pub(super) fn past_marker(offsets: &Offsets, offset: i64) -> Offsets {
     let mut offsets = offsets.clone();
-    if let (Some(numbering), Ending::Marker(offset)) = (&mut offsets.numbering, ending) {
+    if let Some(numbering) = &mut offsets.numbering {
         let written_end_offset = numbering.end.saturating_sub(numbering.base);
         numbering.trailing = numbering.trailing.max((offset + 1).saturating_sub(written_end_offset));
     }

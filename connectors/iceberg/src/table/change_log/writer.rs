@@ -4,13 +4,14 @@ use super::{
     announcement::Announcements,
     definition,
     link::{LogMode, LogSink, LogTarget},
-    refill, skips,
+    refill, resend, skips,
 };
 use crate::{
     assignment::{Assignment, Owned, Slot},
     error::{Failure, Rejection, TableGone},
     event::{Action, Event},
     refill::Refill,
+    resend::Resend,
     route::table_of_topic,
     table::{
         Services, creation,
@@ -19,7 +20,7 @@ use crate::{
 };
 use levada_connector_api::{ConnectorError, Diagnostic, cluster::with_empty_start};
 use levada_iceberg::catalog::TableIdent;
-use levada_table_format::records::RefillMark;
+use levada_table_format::records::{OpenRefill, RefillMark};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The table of one topic.
@@ -145,11 +146,19 @@ impl<M: LogMode> LogWriter<M> {
         match RefillMark::of(event.record.headers()) {
             Some(_) if !is_new => Ok(()),
             Some(RefillMark::Begin) => {
+                if resend::begin(&mut self.table, event, slot, services, assignment)? {
+                    return Ok(());
+                }
+
                 self.table
                     .after_flush(services, assignment, |target| refill::begin(target, place, services, assignment))?;
+                resend::note_truncation(&mut self.table, event, slot, services, assignment)?;
                 self.take_change(event, slot, services, assignment)
             }
-            Some(RefillMark::End(_)) => refill::end_at_marker(&mut self.table, place, services, assignment),
+            Some(RefillMark::End(_)) => {
+                resend::end_at_marker(&mut self.table, place, services, assignment)?;
+                refill::end_at_marker(&mut self.table, place, services, assignment)
+            }
             None if event.action == Action::Announce => Ok(()),
             None => {
                 if is_new {
@@ -239,6 +248,14 @@ impl<M: LogMode> LogWriter<M> {
     /// The refill whose end the table's readers wait for.
     pub(crate) fn refill(&self) -> Option<&Refill> {
         self.table.target.as_ref()?.link.refill.as_ref()
+    }
+
+    /// The unfinished refill, whether it is staged or not.
+    pub(crate) fn open_refill(&self) -> Option<OpenRefill> {
+        let link = &self.table.target.as_ref()?.link;
+
+        let staged = link.refill.as_ref().map(|refill| OpenRefill::Staged(refill.staging.offset));
+        staged.or(link.resend.map(Resend::open_refill))
     }
 
     /// See [`refill::awaits_truncation_in_vain`].

@@ -90,6 +90,20 @@ impl LogMode for Current {
         buffer_change(table, target, event, slot, services, assignment)
     }
 
+    fn keeps_columns(target: &LogTarget<Self>, truncation: &Event<'_>, settings: &Settings) -> bool {
+        let stored = target.mapper.schema();
+        let last_field_id = stored.highest_field_id();
+
+        let rules = Rules {
+            keys: &settings.keys,
+            old_row: None,
+            is_empty: true,
+            kept: &target.partition_columns,
+            last_field_id,
+        };
+        matches!(following::follow(stored, truncation.row, rules), Ok(None))
+    }
+
     fn take_former_columns(
         table: &mut LogSink<Self>,
         announcement: &TableAnnouncement,

@@ -5,7 +5,7 @@ use crate::{
     assignment::{Assignment, Slot},
     current::LoadedKeys,
     error::{Failure, TableGone},
-    refill,
+    refill, resend,
     table::{
         Services,
         change_log::LogWriter,
@@ -115,6 +115,7 @@ impl CurrentWriter {
                 let mut change = target.offsets.clone().into_change(metadata, &target.offsets_key);
                 change.remove_all = true;
                 change.remove_properties.extend(target.is_staging().then(|| refill::PROPERTY.to_owned()));
+                change.remove_properties.extend(target.link.resend.map(|_| resend::PROPERTY.to_owned()));
 
                 target.pacing.note_commit(&[]);
                 Ok(Some(Transition { schema: metadata.schema()?.clone(), rows: Rows::Discard, change }))

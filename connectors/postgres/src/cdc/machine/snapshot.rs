@@ -327,7 +327,7 @@ impl Snapshot {
         if capture.ledger.members.take_truncation(&info.id.to_string()) {
             let moment = EventTime { micros: time.micros(), ..self.moment.clone() };
             capture.output.emitter.set_time(time.0);
-            capture.begin_refill(&table, &info, &moment);
+            capture.begin_refill(&table, &info, &moment, false);
         } else {
             let is_first = self.first.is_some() || capture.ledger.members.is_reading();
             let running = capture.ledger.running_read(&info.id.to_string(), info.oid);

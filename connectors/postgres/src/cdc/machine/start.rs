@@ -447,6 +447,7 @@ impl Start {
     /// Leaves unfinished loads to blocking snapshots, because the configuration no longer allows them.
     fn convert_loads(&self, ledger: &mut SourceProgress, present: &[Member]) {
         let tables = ledger.members.take_loads(present).into_iter();
+        ledger.refills.retain_in_step(|_| false);
 
         // A new snapshot reads all tables anyway.
         if matches!(self.course, StartPlan::Snapshot { .. }) {

@@ -6,7 +6,7 @@ use crate::{
     lsn::Lsn,
     net::Sql,
 };
-use levada_table_sync::UnreadTables;
+use levada_table_sync::{Unread, UnreadTables};
 use tokio::time::Instant;
 
 /// A standby knows its primary's position only while it streams, and must replay what it has received. The second column says
@@ -61,7 +61,7 @@ impl Prober {
     }
 
     fn report_change_log(&mut self, settings: &Settings, shared: &Shared) {
-        let Some((lsn, loaded)) = shared.stored_loads().clone() else { return };
+        let Some((lsn, loaded, refills)) = shared.stored_loads().clone() else { return };
 
         let is_read = |member: &&Member| {
             loaded.members.contains(&member.token)
@@ -72,7 +72,11 @@ impl Prober {
         let read = members.iter().filter(is_read).map(|member| member.name.as_str()).collect();
         let is_settled = !settings.table_changes.owes_announcement(&read) && settings.table_changes.is_settled();
 
-        shared.progress.set_unread(UnreadTables::Named(settings.table_changes.captured_except(&read)));
+        let unread = settings.table_changes.captured_except(&read).into_iter().map(|table| {
+            let unread = Unread::of(refills.is_in_step(&table));
+            (table, unread)
+        });
+        shared.progress.set_unread(UnreadTables::Named(unread.collect()));
         shared.progress.stored(lsn);
 
         if is_settled && let Some((at, end)) = self.checked.take() {

@@ -221,6 +221,15 @@ impl Announcer {
         record
     }
 
+    /// Whether a table's consumers have all that is known about it, and none of that makes their rows wrong. A source that
+    /// announces nothing could not tell them, so it vouches for no table.
+    pub fn vouches_for(&self, histories: &Histories, name: &str) -> bool {
+        let Some(history) = histories.get(name) else { return false };
+
+        let is_settled = !history.is_gone && !is_open(history, &self.state(histories, name));
+        self.is_enabled() && self.may_hold(history) && is_settled
+    }
+
     /// The announcement that precedes the truncation of a resynchronization. That read repairs all known changes.
     pub fn before_resync(&mut self, histories: &Histories, outline: &Outline) -> Option<SourceRecord> {
         self.marking?;

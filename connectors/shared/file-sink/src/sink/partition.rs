@@ -720,7 +720,8 @@ impl Partition {
     pub(super) fn pre_commit(&mut self, base: i64) -> Option<Position> {
         let columns = self.inference.as_mut().map_or("", |inference| inference.word_at(base));
         let refill = self.stamp.as_ref().and_then(|stamp| stamp.refill).filter(|_| self.refills.is_some());
-        let words = refill.map_or_else(|| columns.to_owned(), |refill| format!("{columns} {}", OpenRefill(refill)));
+        let words =
+            refill.map_or_else(|| columns.to_owned(), |refill| format!("{columns} {}", OpenRefill::Staged(refill)));
 
         let room = ROOM_BESIDE_BOUNDARY.saturating_sub(words.len());
         let stamp = self.stamp.as_ref().map(|stamp| stamp.encode(room)).unwrap_or_default();

@@ -17,6 +17,8 @@
 //!   `connectors/shared/file-sink/src/sink/refill.rs`. An SQL sink does so only after a truncation
 //!   (`connectors/shared/jdbc/src/sink/refills.rs`).
 //! - A view of files skips an unfinished refill (`daemon/views/src/refill.rs`).
+//! - A current Iceberg table may keep its rows if the refill is [in step](RefillMark::is_in_step), and then stays whole
+//!   and current (`connectors/iceberg/src/table/change_log/resend.rs`).
 //! - The catalog does not pair the previous table with later moments of the others (invariant 24).
 //!
 //! *Exceptions:* those in `docs/reference/table-changes.md`, `docs/reference/iceberg-tables.md` and
@@ -27,6 +29,8 @@ use levada_connector_api::{Header, Headers, RawHeader, Schema, SchemaType, decla
 
 /// The further header of a truncation whose refill may delete any number of rows.
 const UNLIMITED_HEADER: &str = "__levada.unlimited";
+/// The further header of a truncation that a right copy may skip.
+const IN_STEP_HEADER: &str = "__levada.in-step";
 
 declare_extensions! {
     /// Asks a started sink task whether it keeps a table's rows during a refill. Only then does it get the end markers.
@@ -68,6 +72,20 @@ impl RefillMark {
     /// Whether a truncation says that its refill may delete any number of rows.
     pub fn is_unlimited(headers: &Headers) -> bool {
         header_text(headers, UNLIMITED_HEADER).is_some()
+    }
+
+    /// The header for [`Self::is_in_step`].
+    pub fn in_step_header() -> Header {
+        text_header(IN_STEP_HEADER, "rows")
+    }
+
+    /// Whether a truncation says that its refill is *in step*: the table has a key, its earlier events are not known to
+    /// be wrong, and each row up to the end marker has the values of its place in the stream.
+    ///
+    /// A consumer may then apply the rows on top of its own, and delete the others at the end marker. One that takes the
+    /// truncation instead must note itself that its table is partial, because the cuts do not say so.
+    pub fn is_in_step(headers: &Headers) -> bool {
+        header_text(headers, IN_STEP_HEADER).is_some()
     }
 
     /// The headers that give a record this mark.

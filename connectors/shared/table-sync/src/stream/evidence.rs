@@ -2,7 +2,7 @@
 
 use levada_connector_api::{Gauge, Progress};
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     time::Duration,
 };
 
@@ -77,14 +77,30 @@ impl SourceEvidence {
     }
 }
 
+/// What the pending read of a table means for its copies. The numbers are the values of a gauge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unread {
+    /// All of them may lack rows.
+    Lacking = 1,
+    /// It is a refill in step, so a copy that keeps its rows stays right.
+    InStep = 2,
+}
+
+impl Unread {
+    /// That of a table which does or does not have a refill in step.
+    pub fn of(is_in_step: bool) -> Self {
+        if is_in_step { Self::InStep } else { Self::Lacking }
+    }
+}
+
 /// The tables of a change log that its [`SourceEvidence`] does not cover, because their topics still lack rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum UnreadTables {
     /// Any table may be among them.
     #[default]
     Unknown,
-    /// Their qualified names.
-    Named(BTreeSet<String>),
+    /// By their qualified names.
+    Named(BTreeMap<String, Unread>),
 }
 
 impl UnreadTables {
@@ -92,7 +108,15 @@ impl UnreadTables {
     pub fn may_contain(&self, table: &str) -> bool {
         match self {
             Self::Unknown => true,
-            Self::Named(names) => names.contains(table),
+            Self::Named(names) => names.contains_key(table),
+        }
+    }
+
+    /// The read of a table that is known to be among them.
+    pub fn get(&self, table: &str) -> Option<Unread> {
+        match self {
+            Self::Unknown => None,
+            Self::Named(names) => names.get(table).copied(),
         }
     }
 
@@ -102,9 +126,9 @@ impl UnreadTables {
 
         let mut gauges =
             vec![Gauge { name: UNREAD_COUNT_GAUGE.to_owned(), labels: Vec::new(), value: names.len() as i64 }];
-        for name in names.iter().take(MAX_UNREAD_NAMES) {
+        for (name, unread) in names.iter().take(MAX_UNREAD_NAMES) {
             let labels = vec![("table".to_owned(), name.clone())];
-            gauges.push(Gauge { name: UNREAD_GAUGE.to_owned(), labels, value: 1 });
+            gauges.push(Gauge { name: UNREAD_GAUGE.to_owned(), labels, value: *unread as i64 });
         }
         gauges
     }
@@ -112,7 +136,11 @@ impl UnreadTables {
     /// Reads what [`Self::gauges`] has added to the progress of a task.
     pub fn of(progress: &Progress) -> Self {
         let listed = progress.gauges.iter().filter(|gauge| gauge.name == UNREAD_GAUGE);
-        let names: BTreeSet<_> = listed.flat_map(|gauge| &gauge.labels).map(|(_, table)| table.clone()).collect();
+        let entry = |gauge: &Gauge| {
+            let (_, table) = gauge.labels.first()?;
+            Some((table.clone(), Unread::of(gauge.value == Unread::InStep as i64)))
+        };
+        let names: BTreeMap<_, _> = listed.filter_map(entry).collect();
 
         let count = progress.gauges.iter().find(|gauge| gauge.name == UNREAD_COUNT_GAUGE);
         if count.is_some_and(|count| count.value == names.len() as i64) { Self::Named(names) } else { Self::Unknown }
@@ -135,9 +163,17 @@ mod tests {
     }
 
     #[test]
+    fn the_progress_distinguishes_a_refill_in_step() {
+        let unread = UnreadTables::Named([("a".to_owned(), Unread::InStep), ("b".to_owned(), Unread::Lacking)].into());
+
+        assert_eq!(UnreadTables::of(&Progress { gauges: unread.gauges(), ..Progress::default() }), unread);
+    }
+
+    #[test]
     fn too_many_unread_tables_stand_for_all() {
         for (count, expected) in [(0, false), (MAX_UNREAD_NAMES, false), (MAX_UNREAD_NAMES + 1, true)] {
-            let gauges = UnreadTables::Named((0..count).map(|number| number.to_string()).collect()).gauges();
+            let gauges =
+                UnreadTables::Named((0..count).map(|number| (number.to_string(), Unread::Lacking)).collect()).gauges();
 
             assert_eq!(UnreadTables::of(&Progress { gauges, ..Progress::default() }).may_contain("other"), expected);
         }

@@ -108,6 +108,8 @@ impl Loads {
 
     /// Takes the publication's members. Returns whether that has changed the ledger's loads.
     pub(crate) fn listed(&mut self, capture: &mut Capture, parts: &mut Parts, present: &[Member]) -> bool {
+        capture.ledger.forbid_in_step_for_new(present);
+
         let changed = capture.ledger.members.update_loads(present, &capture.config.snapshot);
         for oid in &changed {
             // A new load of the table needs its own trial.

@@ -107,8 +107,10 @@ impl TableLoad {
         let replaces_rows = may_have_rows && !adds_to_events;
 
         if replaces_rows && !capture.output.emitter.skips("t") {
-            capture.begin_refill(&plan.source.table, &plan.source.info, &plan.moment);
+            capture.begin_refill(&plan.source.table, &plan.source.info, &plan.moment, self.division.is_some());
         } else {
+            capture.ledger.refills.forbid_in_step(name);
+
             let reading = if replaces_rows { Reading::Resend } else { Reading::First };
             capture.announce_read(&plan.source.table, &plan.source.info, reading);
         }

@@ -244,10 +244,17 @@ impl Capture {
     }
 
     /// Adds the truncation that precedes a read of all rows. That of a new mask takes effect at once (invariant 16).
-    pub(crate) fn begin_refill(&mut self, table: &Table, info: &TableInfo, moment: &EventTime) {
+    ///
+    /// Only rows that are read `in_parts` have the values of their places in the stream.
+    pub(crate) fn begin_refill(&mut self, table: &Table, info: &TableInfo, moment: &EventTime, in_parts: bool) {
+        let name = table.id.to_string();
+
+        // The announcement settles the table's findings.
+        if !in_parts || !self.announcements.with(|announcer, histories| announcer.vouches_for(histories, &name)) {
+            self.ledger.refills.forbid_in_step(&name);
+        }
         self.announce(table, Some(info), Announcer::before_resync);
 
-        let name = table.id.to_string();
         let keeps_old_rows = self.announcements.announcer.marks_refills()
             && !self.output.emitter.skips("t")
             && !self.exposed_tables.contains(&name);

@@ -150,6 +150,18 @@ impl SourceProgress {
         self.members.request(self.refills.open().cloned());
     }
 
+    /// Takes the publication's members, before they get their loads. The topic of one that was replaced or published again
+    /// lacks changes, so its refill is no longer in step.
+    pub(crate) fn forbid_in_step_for_new(&mut self, present: &[Member]) {
+        if self.refills.in_step().is_empty() {
+            return;
+        }
+
+        let is_known = |member: &&Member| self.members.0.as_ref().is_some_and(|it| it.members.contains(&member.token));
+        let known: BTreeSet<_> = present.iter().filter(is_known).map(|member| member.name.as_str()).collect();
+        self.refills.retain_in_step(|table| known.contains(table));
+    }
+
     /// The state of a table that has a refill or a load, or is in the first snapshot.
     pub(crate) fn running_read(&self, name: &str, oid: u32) -> Option<Reading> {
         if self.refills.is_open(name) {

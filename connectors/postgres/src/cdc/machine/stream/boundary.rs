@@ -3,7 +3,7 @@
 use crate::{
     cdc::machine::{
         reads::loads::Loads,
-        state::{capture::Capture, tables::Method},
+        state::{capture::Capture, ledger::SourceProgress, tables::Method},
     },
     lsn::Lsn,
 };
@@ -17,17 +17,24 @@ pub(super) fn is_known(capture: &Capture, loads: &Loads) -> bool {
     capture.config.preset.is_mirror() || (!is_ahead && (loads.is_listed || !has_loads))
 }
 
+/// The tables of a change log whose topics lack rows until a read has ended.
+pub(super) fn copying<'a>(ledger: &'a SourceProgress, loads: &'a Loads) -> impl Iterator<Item = &'a String> {
+    let requested = ledger.members.0.iter().flat_map(|loaded| &loaded.requested);
+    let loaded = loads.names().chain(requested).filter(|table| !ledger.refills.is_in_step(table));
+    let blocking = ledger.tables.waiting(Method::Whole).map(|request| &request.table);
+
+    loaded.chain(&ledger.withheld).chain(blocking)
+}
+
 /// The boundary at the stream's position.
 pub(super) fn take(capture: &mut Capture, loads: &Loads) -> Boundary {
     let Capture { config, ledger, incomplete, .. } = capture;
     let commit = ledger.log.commit.unwrap_or(0);
-    let waiting = |method| ledger.tables.waiting(method).map(|request| &request.table);
+    let in_chunks = ledger.tables.waiting(Method::InChunks).map(|request| &request.table);
 
     let mut unsettled = BTreeMap::new();
     if config.preset.is_changes() {
-        let requested = ledger.members.0.iter().flat_map(|loaded| &loaded.requested);
-        let read = loads.names().chain(requested).chain(&ledger.withheld).chain(waiting(Method::Whole));
-        unsettled.extend(read.map(|table| (table.clone(), Reason::Copying)));
+        unsettled.extend(copying(ledger, loads).map(|table| (table.clone(), Reason::Copying)));
     }
 
     Boundary {
@@ -36,7 +43,7 @@ pub(super) fn take(capture: &mut Capture, loads: &Loads) -> Boundary {
         reached: Some(commit),
         cascaded: Vec::new(),
         incomplete: incomplete.skipping_tables(),
-        resending: waiting(Method::InChunks).cloned().collect(),
+        resending: in_chunks.chain(ledger.refills.in_step()).cloned().collect(),
         unsettled,
         reselected: incomplete.take_reselected(),
     }

@@ -1,11 +1,12 @@
 //! Connects the shared [`SignalExecutor`] to this source: decodes the signal table, and applies effects to the ledger.
 
+use super::boundary;
 use crate::{
     catalog::TableId,
     cdc::machine::{
         command::{Channel, Command, Query},
         events::output::Notice,
-        reads::Reads,
+        reads::{Reads, loads::Loads},
         state::{capture::Capture, tables::Method},
     },
     error::Result,
@@ -13,7 +14,9 @@ use crate::{
     signal::{Gathering, RequestContext, SignalColumns, SignalEffect, SignalExecutor},
 };
 use levada_connector_api::TaskSignal;
+use levada_table_format::records::DeleteLimit;
 use levada_table_sync::source::scheduler::Purpose;
+use std::collections::BTreeSet;
 
 /// The signals of one stream.
 #[derive(Debug, Default)]
@@ -83,12 +86,7 @@ impl Signals {
                 SignalEffect::ListTables => commands.push(Command::Query(Query::Captured)),
                 SignalEffect::ReadInChunks(tables) => ledger.tables.request_in_chunks(tables),
                 SignalEffect::ReadBlocking(tables) => ledger.tables.request_whole(tables),
-                SignalEffect::ReplaceRows(tables) => {
-                    for (table, limit) in &tables {
-                        ledger.refills.request(table, *limit);
-                    }
-                    ledger.members.request(tables.into_iter().map(|(table, _)| table));
-                }
+                SignalEffect::ReplaceRows(tables) => request_refills(capture, &reads.loads, tables),
                 // The mirror scans its catalog periodically.
                 SignalEffect::ResyncRequested => {}
                 SignalEffect::RetryReads => reads.scheduler.retry_all(),
@@ -119,4 +117,26 @@ impl Signals {
 
         commands
     }
+}
+
+/// Requests a truncation and all rows of each table. The refill of a table that is right so far may be in step.
+fn request_refills(capture: &mut Capture, loads: &Loads, tables: Vec<(String, DeleteLimit)>) {
+    // A blocking snapshot's rows are ahead of the stream.
+    let has_loads = capture.load_limits.is_some() && loads.is_listed;
+    let copying: BTreeSet<_> = boundary::copying(&capture.ledger, loads).cloned().collect();
+
+    for (table, limit) in &tables {
+        let is_vouched = capture.announcements.with(|announcer, histories| announcer.vouches_for(histories, table));
+
+        let refills = &mut capture.ledger.refills;
+        let lacks_rows = copying.contains(table) || (refills.is_open(table) && !refills.is_in_step(table));
+
+        refills.request(table, *limit);
+        if has_loads && is_vouched && !lacks_rows {
+            refills.allow_in_step(table);
+        } else {
+            refills.forbid_in_step(table);
+        }
+    }
+    capture.ledger.members.request(tables.into_iter().map(|(table, _)| table));
 }

@@ -216,7 +216,8 @@ fn project(case: &Case) -> Projections {
     let reported = case.pipeline(&source, &sink);
     let changes = conclude(&reported, &mut source, &mut sink);
 
-    let unread = UnreadTables::Named(case.tables(Fact::Unread).map(qualified).collect());
+    let unread = case.tables(Fact::Unread).map(qualified).map(|table| (table, levada_table_sync::Unread::Lacking));
+    let unread = UnreadTables::Named(unread.collect());
     let sample_at = |now_ms| {
         let of_source = Sample { source_as_of_ms: Some(now_ms), ..Sample::default() };
         Samples::new(&reported, &of_source, &unread).by_sink.remove("lake").unwrap()
