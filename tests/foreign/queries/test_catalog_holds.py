@@ -34,6 +34,7 @@ COLUMNS = "id int PRIMARY KEY, amount decimal(12, 2) NOT NULL, note int NOT NULL
 DAYS = 6
 MOVED = "moved"
 OUT_OF_STEP = "levada.out-of-step"
+RESEND = "levada.resend"
 # All queries go to one DuckDB process, so they take turns.
 QUERIES = ThreadPoolExecutor(1)
 
@@ -334,6 +335,32 @@ def test_a_transaction_sees_one_state_through_all_events(daemons: Any, database:
 
     run.catch_up()
     assert run.read() == run.bank.commits
+
+
+@pytest.mark.slow
+def test_the_moment_advances_while_a_right_table_is_resynchronized(daemons: Any, database: Any) -> None:  # noqa: F811
+    def is_resending() -> bool:
+        return RESEND in run.load("savings").properties
+
+    run = Run(daemons, database)
+    rows = ", ".join(f"({key}, 1)" for key in range(ROWS, 6000))
+    run.bank.commit(f"INSERT INTO copy.savings (id, amount) VALUES {rows}")
+    run.catch_up()
+    run_command(run.node, "connectors", "config", "shop", "--set", "snapshot.max.rows.per.second=200")
+    run.catch_up()
+
+    with run.bank.running(), run.reading(), ThreadPoolExecutor(1) as pool:
+        command = pool.submit(run.resynchronize, "savings")
+        levada.wait_for(is_resending, 60, run.why)
+
+        # The served table is still within the read after this later commit.
+        commit = run.bank.commits
+        levada.wait_for(lambda: run.read() > commit, 60, run.why)
+        assert is_resending()
+        command.result()
+
+    levada.wait_for(lambda: not is_resending() and run.read() == run.bank.commits, 60, run.why)
+    run_command(run.node, "verify", "current")
 
 
 @pytest.mark.slow
