@@ -14,7 +14,7 @@ use levada_connector_api::{
 };
 use levada_env::{Rng, SeededRng};
 use levada_iceberg::{Change, TableUpdate, new_snapshot_id, now_ms};
-use levada_table_format::records::{DeleteLimit, Description, RefillMark, TableAnnouncement};
+use levada_table_format::records::{DeleteLimit, Description, HoldEnd, RefillMark, TableAnnouncement};
 use std::{collections::BTreeMap, path::Path, thread, time::Duration};
 
 const BEGIN: &str = "begin - id=0,v=0";
@@ -25,11 +25,13 @@ const OLD: [&str; 2] = ["r id id=1,v=1", "r id id=2,v=2"];
 const OLD_ROWS: [&str; 2] = ["1|1|r|0", "2|2|r|1"];
 
 /// Like [`change`]. The operation `begin` is a refill's truncation, and `end` is its end marker. `wrong` is an
-/// announcement that begins one, and `resend` is the truncation of one in step.
+/// announcement that withholds the table until `release`, and `resend` is the truncation of a refill in step.
 pub(super) fn marked(topic: &str, offset: i64, line: &str) -> SinkRecord {
     let mut record = if line == END {
         let headers = RefillMark::End(DeleteLimit::OnePercent).headers();
         SinkRecord { headers, ..record(topic, 0, offset, Value::Null) }
+    } else if line == "release" {
+        SinkRecord { headers: HoldEnd { is_gone: false }.headers(), ..record(topic, 0, offset, Value::Null) }
     } else if line.starts_with("wrong") {
         let mut record = announcement(topic, offset, line, Description::default());
         record.headers.push(Header::clone(&RefillMark::Begin.headers()[0]));

@@ -96,3 +96,18 @@ fn after_a_later_hold_or_truncation_an_end_marker_deletes_nothing() {
         assert_eq!(open_refill(&sink), None);
     }
 }
+
+#[test]
+fn the_end_of_a_hold_publishes_what_was_withheld_and_ends_no_resend() {
+    let mut sink = with_old_rows(&current::KEYS);
+    sink.send(2, RESEND);
+    sink.send(3, "release");
+    assert_eq!(sink.warehouse.rows(TABLE), OLD_ROWS);
+
+    sink.send(4, "wrong id id=0,v=0");
+    sink.send(5, "u id id=1,v=9");
+    assert_eq!(sink.warehouse.rows(TABLE), OLD_ROWS);
+
+    sink.send(6, "release");
+    assert_eq!(sink.warehouse.rows(TABLE), ["1|9|u|5", "2|2|r|1"]);
+}

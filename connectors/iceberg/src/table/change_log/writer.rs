@@ -20,7 +20,7 @@ use crate::{
 };
 use levada_connector_api::{ConnectorError, Diagnostic, cluster::with_empty_start};
 use levada_iceberg::catalog::TableIdent;
-use levada_table_format::records::{OpenRefill, RefillMark};
+use levada_table_format::records::{HoldEnd, OpenRefill, RefillMark};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The table of one topic.
@@ -157,6 +157,10 @@ impl<M: LogMode> LogWriter<M> {
             }
             Some(RefillMark::End(_)) => {
                 resend::end_at_marker(&mut self.table, place, services, assignment)?;
+                refill::end_at_marker(&mut self.table, place, services, assignment)
+            }
+            // No read of all rows precedes it, so it must not end a resend whose own marker was skipped (invariant 15).
+            None if event.action == Action::Announce && is_new && HoldEnd::of(event.record.headers()).is_some() => {
                 refill::end_at_marker(&mut self.table, place, services, assignment)
             }
             None if event.action == Action::Announce => Ok(()),

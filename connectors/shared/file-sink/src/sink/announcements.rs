@@ -3,7 +3,7 @@
 //! A file takes its columns from its rows, so only an announcement's [mark](super::refill) has an effect.
 
 use levada_connector_api::block::RecordRef;
-use levada_table_format::records::{RefillMark, announced_schema};
+use levada_table_format::records::{HoldEnd, RefillMark, announced_schema};
 
 /// Whether a record is an announcement or an end marker.
 pub(super) fn is_announcement(record: RecordRef<'_>) -> bool {
@@ -12,5 +12,5 @@ pub(super) fn is_announcement(record: RecordRef<'_>) -> bool {
 
 /// Whether a record is an announcement without a mark. It leaves only a hole in the offsets, as a transaction's marker does.
 pub(super) fn is_unmarked_announcement(record: RecordRef<'_>) -> bool {
-    is_announcement(record) && RefillMark::of(record.headers()).is_none()
+    is_announcement(record) && RefillMark::of(record.headers()).is_none() && HoldEnd::of(record.headers()).is_none()
 }

@@ -11,7 +11,7 @@
 use super::{Settings, change_columns::ChangeColumns};
 use levada_connector_api::{Config, Preset, Schema, block::RecordRef};
 use levada_formats::Format;
-use levada_table_format::records::RefillMark;
+use levada_table_format::records::{HoldEnd, RefillMark};
 
 /// What a record does to its table's refill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,11 +72,13 @@ impl Refills {
 
     #[inline]
     pub(super) fn step(&self, record: RecordRef<'_>) -> Option<Step> {
-        let mark = if record.headers().is_empty() { None } else { RefillMark::of(record.headers()) };
+        let has_headers = !record.headers().is_empty();
+        let mark = if has_headers { RefillMark::of(record.headers()) } else { None };
 
         match mark {
             Some(RefillMark::Begin) => Some(Step::Begin),
             Some(RefillMark::End(_)) => Some(Step::End),
+            None if has_headers && HoldEnd::of(record.headers()).is_some() => Some(Step::End),
             None if self.unfinished.is_some() && self.columns.is_truncation(record) => Some(Step::Truncate),
             None => None,
         }

@@ -21,7 +21,7 @@ use levada_connector_api::{
 };
 use levada_converters::SchemaAndValue;
 use levada_table_format::records::{
-    DeleteLimit, HoldEnd, RefillMark, TableAnnouncement, TakesAnnouncements, TakesRefillEnds, is_announcement,
+    HoldEnd, RefillMark, TableAnnouncement, TakesAnnouncements, TakesRefillEnds, is_announcement,
 };
 use std::sync::Arc;
 
@@ -73,14 +73,13 @@ impl Markers {
     }
 }
 
-/// A sink that withholds a table publishes it in the same way after a refill and after a hold.
-fn end_mark(record: &ConsumedRecord) -> Option<RefillMark> {
-    if HoldEnd::of_raw(&record.headers).is_some() {
-        // Each delete of a repair has passed the repair's own limit.
-        return Some(RefillMark::End(DeleteLimit::UNLIMITED));
+/// The headers for the sink, if the record ends a refill or a hold.
+fn end_headers(record: &ConsumedRecord) -> Option<Headers> {
+    match RefillMark::of_raw(&record.headers) {
+        Some(RefillMark::Begin) => None,
+        Some(end) => Some(end.headers()),
+        None => HoldEnd::of_raw(&record.headers).map(HoldEnd::headers),
     }
-
-    RefillMark::of_raw(&record.headers).filter(|mark| *mark != RefillMark::Begin)
 }
 
 /// As [`super::convert`], for one marker.
@@ -93,8 +92,8 @@ pub(super) fn convert(
     out: &mut SinkBlock,
 ) -> Result<bool, Unconverted> {
     let blank = blank(partition, consumed);
-    if let Some(mark) = end_mark(consumed) {
-        out.push(routed(shared, spec, SinkRecord { headers: mark.headers(), ..blank }));
+    if let Some(headers) = end_headers(consumed) {
+        out.push(routed(shared, spec, SinkRecord { headers, ..blank }));
         return Ok(true);
     }
 
@@ -218,6 +217,6 @@ mod tests {
             let markers = Markers { takes_announcements, broken_refills: BrokenRefills::default() };
             assert_eq!(markers.find(&records), Some(first));
         }
-        assert_eq!(end_mark(&records[0]), Some(RefillMark::End(DeleteLimit::UNLIMITED)));
+        assert_eq!(RefillMark::of(&end_headers(&records[0]).unwrap()), None);
     }
 }
