@@ -3,7 +3,7 @@
 //! A query takes the change with the highest `__offset` for each key. So that number only grows, also after the topic was
 //! recreated or the offsets were reset.
 
-use super::{loss::Loss, resend};
+use super::loss::Loss;
 use crate::{
     assignment::{Assignment, Owned, Slot},
     config::{Settings, TableSettings},
@@ -12,11 +12,13 @@ use crate::{
     offsets::{self, Numbering, Offsets, Origin},
     provisional::is_provisional,
     refill::Refill,
-    resend::Resend,
+    resend::{self, Resend},
     row::replacement::replaced_column,
     staging::RESYNC_BRANCH,
     table::{
-        Services, now_ms,
+        Services,
+        buffer::Kind,
+        now_ms,
         policy::Defaults,
         sink::TableSink,
         target::{Link, Target},
@@ -229,7 +231,7 @@ impl<M: LogMode> Link for LogLink<M> {
             change.set_properties.extend([refill.outdating(now_ms()).property()]);
         }
 
-        resend::complete(target, change);
+        end_truncated_resend(target, change);
         M::complete(target, change)
     }
 
@@ -374,4 +376,14 @@ fn replaced_since_last_write(metadata: &TableMetadata, branch: &str, schema_id: 
     })?;
     let old = metadata.schemas.iter().find(|schema| Some(schema.schema_id) == written.schema_id)?;
     replaced_column(old, metadata.schemas.iter().find(|schema| schema.schema_id == schema_id)?)
+}
+
+/// Ends a resend with the commit of a later truncation. No end marker may follow, as after a new mask.
+fn end_truncated_resend<M: LogMode>(target: &LogTarget<M>, change: &mut Change) {
+    let Some(resend) = target.link.resend.filter(|_| change.remove_all) else { return };
+
+    let mut truncations = target.eligible().iter().filter(|operation| operation.kind == Kind::Truncate);
+    if resend.first_position.is_some() || truncations.any(|truncation| truncation.offset != resend.offset) {
+        change.remove_properties.push(resend::PROPERTY.to_owned());
+    }
 }

@@ -19,13 +19,12 @@ use crate::{
     resend::{self, Resend},
     table::{
         Services,
-        buffer::Kind,
         target::loaded,
         transition::{self, Rows, Transition},
     },
 };
 use levada_connector_api::{ConnectorError, Value, block::ValueRef};
-use levada_iceberg::{Change, DataFile, Field, LiveFile, MAIN_BRANCH, Table, Type};
+use levada_iceberg::{DataFile, Field, LiveFile, MAIN_BRANCH, Table, Type};
 use levada_table_format::records::RefillMark;
 use roaring::RoaringTreemap;
 use std::ops::Range;
@@ -117,16 +116,6 @@ pub(super) fn end_at_marker<M: LogMode>(
             Ok(Some(Transition { schema, rows: Rows::Keep, change }))
         })
     })
-}
-
-/// Ends a resend with the commit of a later truncation. No end marker may follow, as after a new mask.
-pub(super) fn complete<M: LogMode>(target: &LogTarget<M>, change: &mut Change) {
-    let Some(resend) = target.link.resend.filter(|_| change.remove_all) else { return };
-
-    let mut truncations = target.eligible().iter().filter(|operation| operation.kind == Kind::Truncate);
-    if resend.first_position.is_some() || truncations.any(|truncation| truncation.offset != resend.offset) {
-        change.remove_properties.push(resend::PROPERTY.to_owned());
-    }
 }
 
 /// Whether a truncation begins a refill in step, in a table that could be part of a moment.

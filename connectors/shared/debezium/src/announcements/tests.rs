@@ -306,7 +306,8 @@ fn a_truncation_in_a_backlog_does_not_cancel_the_hold_of_a_later_change() {
     assert_eq!(source.change(&old).unwrap(), "t id a begin");
 
     let plan = outline("t", &old);
-    assert!(source.announcer.before_change(&source.histories, &plan, Reading::Done).is_none());
+    let histories = &source.histories;
+    assert!(source.announcer.before_change(histories, &plan, Reading::Done).is_none());
     source.announcer.truncated(&source.histories, "s.t");
     assert!(source.announcer.is_unchecked(&plan.topic, &plan.row));
 
