@@ -9,7 +9,7 @@
 //! first wrong event, and its rows apply to the old ones. A [`HoldEnd`](super::HoldEnd) follows them.
 //!
 //! # Invariant 23
-//! During a resynchronization, or the repair after a migration, readers get the previous whole table.
+//! During a resynchronization, or the repair after a migration, readers get a whole table.
 //!
 //! - The source frames the rows (`connectors/shared/debezium/src/refills.rs`, and `announcements` beside it). The worker says when
 //!   a repair has ended (`daemon/reconciler/src/planning/repair_end.rs`).
