@@ -328,7 +328,7 @@ async fn source_tables(monitor: &Monitor, sink: &Profile) -> Result<BTreeMap<Str
 /// Whether a change log's table may have rows that are not in its topic yet.
 fn awaits_read(record: &TableRecord, unread: &UnreadTables) -> bool {
     match unread {
-        UnreadTables::Named(tables) => tables.contains(&record.table),
+        UnreadTables::Named(tables) => tables.contains_key(&record.table),
         // Only the worker of a running source has its list. The offsets say whether the first read has found anything.
         UnreadTables::Unknown => !record.is_unwritten && !record.has_events,
     }
@@ -421,7 +421,10 @@ mod tests {
         let filled = TableRecord { has_events: true, ..new.clone() };
         let awaits = |unread| [&new, &announced, &filled].map(|record| awaits_read(record, &unread));
 
-        assert_eq!(awaits(UnreadTables::Named(["s.t".to_owned()].into())), [true; 3]);
+        assert_eq!(
+            awaits(UnreadTables::Named([("s.t".to_owned(), levada_table_sync::Unread::Lacking)].into())),
+            [true; 3]
+        );
         assert_eq!(awaits(UnreadTables::Named([].into())), [false; 3]);
         assert_eq!(awaits(UnreadTables::Unknown), [true, false, false]);
     }
