@@ -143,8 +143,8 @@ def test_an_idle_source_reads_no_column_of_other_tables(daemons, pg):
         levada.wait_for(lambda: read_during_checks() < 40 * 500, 150, "checks that read less than the other tables' columns")
 
 
-def run_while_stopped(pg, worker, statement, tables):
-    """One transaction with the statement for each table, which the source finds whole when it resumes."""
+def insert_while_stopped(pg, worker, tables):
+    """One transaction with a row for each table, which the source finds whole when it resumes."""
     def are_read():
         offsets = worker.get("/connectors/shop/offsets").text
         return '"lsn"' in offsets and 'loads"' not in offsets
@@ -152,7 +152,7 @@ def run_while_stopped(pg, worker, statement, tables):
     levada.wait_for(are_read, 300, "the tables are read")
     worker.put("/connectors/shop/stop")
     worker.wait_for_states("shop", "STOPPED")
-    pg.sql("; ".join(map(statement.format, tables)))
+    pg.sql("".join(f"INSERT INTO {table} VALUES (0);" for table in tables))
     worker.put("/connectors/shop/resume")
 
 
@@ -161,21 +161,24 @@ def test_the_topics_and_schemas_of_a_batch_are_created_together_and_a_rejection_
         return sum(prometheus.Page(daemon.rest_url).values("kafka_network_requestmetrics_requests_total", request="CreateTopics"))
 
     tables = [f"t{number}" for number in range(20)]
-    pg.sql("".join(f"CREATE TABLE {table} (id int PRIMARY KEY);" for table in tables))
+    pg.sql("".join(f"CREATE TABLE {table} (id int PRIMARY KEY);" for table in [*tables, "first", "bad", "last"]))
     bad = {"topic.creation.groups": "bad", "topic.creation.bad.include": ".*bad", "topic.creation.bad.retention.ms": "long"}
-    daemon = daemons()
-    worker = create(daemon, shop=source(pg, **bad), lake=LAKE)
+    defaults = {"topic.creation.default.partitions": "1", "topic.creation.default.replication.factor": "1"}
 
-    # The announcements create the topics and the schemas of the keys, and the rows those of the values.
-    run_while_stopped(pg, worker, "INSERT INTO {} VALUES (0)", tables)
-    for table in tables:
-        wait_for_ids(daemon, worker, f"public.{table}", [0])
+    # With the preset, each table has had its topic since its first read.
+    plain = source(pg, **bad, **defaults, **{"key.converter": "AvroConverter", "value.converter": "AvroConverter"})
+    del plain["preset"]
+    daemon = daemons()
+    worker = create(daemon, shop=plain)
+
+    insert_while_stopped(pg, worker, tables)
+    levada.wait_for(lambda: len(worker.get("/connectors/shop/topics").body["shop"]["topics"]) >= len(tables), 60, "all topics")
 
     # One by one, each table would need a request and two changes of the registry. The worker's topics need requests too.
     assert requests() < len(tables)
     assert sum(b'"proposed"' in record.value() for record in committed_records(daemon, "_schemas")[0]) < len(tables)
 
-    run_while_stopped(pg, worker, "CREATE TABLE {0} (id int PRIMARY KEY); INSERT INTO {0} VALUES (0)", ["first", "bad", "last"])
+    insert_while_stopped(pg, worker, ["first", "bad", "last"])
     assert "could not create topic shop.public.bad" in worker.wait_for_failure("shop")
 
 
@@ -213,7 +216,7 @@ def test_large_rows_of_many_tables_take_bounded_memory(daemons, pg):
     with sampled_memory(daemon.pid) as megabytes:
         worker = create(daemon, shop=source(pg))
         assert worker.create("lake", LAKE | {"flush.size": str(rows + 1), "rotate.schedule.interval.ms": "-1"}).status == 201
-        run_while_stopped(pg, worker, "INSERT INTO {} VALUES (0)", [f"t{table}" for table in range(tables)])
+        insert_while_stopped(pg, worker, [f"t{table}" for table in range(tables)])
         levada.wait_for(lambda: written_rows() == tables * (rows + 1), 300, "all files are written")
 
     # The mapped code of a release build adds 70 MB.
