@@ -503,7 +503,7 @@ def test_a_hadoop_catalog_on_s3_survives_lost_responses_and_uploads_in_parts(sin
         sink.produce(large)
         sink.start({"iceberg.catalog.s3.endpoint": endpoint, "iceberg.catalog.s3.multipart.part-size-bytes": str(5 << 20),
                     "iceberg.tables.write-props.write.parquet.row-group-size-bytes": "1000000",
-                    "iceberg.control.commit.interval-ms": "2000"}).wait_until_written()
+                    "iceberg.control.commit.interval-ms": "6000"}).wait_until_written()
         assert len(parts) >= 2 and len(lost) >= 2
         sink.check(large)
         sink.delete()
