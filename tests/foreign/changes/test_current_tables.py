@@ -240,7 +240,8 @@ def test_two_rows_with_one_key_are_a_difference(daemons: Any, pg: postgres.Serve
     # The update has another key, so it replaces no row.
     pg.sql("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD k int NOT NULL DEFAULT 0, ADD PRIMARY KEY (id, k)")
     pg.sql("UPDATE t SET n = 3 WHERE id = 1")
-    eventually(lambda: dismiss_changes(tables) and tables.query("t", "SELECT count(*) FROM {table}"), [(3,)], tables.worker)
+    eventually(lambda: dismiss_changes(tables), True, tables.worker)
+    eventually(lambda: tables.query("t", "SELECT count(*) FROM {table}"), [(3,)], tables.worker)
     pg.sql("ALTER TABLE t DROP k, ADD PRIMARY KEY (id)")
     assert counts(verify(tables.daemon, DIFFERENT)) == {"t": 3}
 
