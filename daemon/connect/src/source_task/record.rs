@@ -145,7 +145,7 @@ impl RecordSender {
             return Ok(sent);
         }
         let record = record.unpack();
-        let (record, is_serialized) = match self.prepared.pop_front() {
+        let (mut record, is_serialized) = match self.prepared.pop_front() {
             None if spec.transforms.is_empty() => (record, false),
             None => match transform(shared, spec, errors, record) {
                 Ok(record) => (record, false),
@@ -160,6 +160,13 @@ impl RecordSender {
                 return Ok(give_up(shared, errors, failure.stage, &failure.class, (topic, *partition), &failure.error));
             }
         };
+
+        // The transforms recognize a marker by these headers.
+        let plain_headers = match frame {
+            Some(Frame::Marker { .. }) => Some(frames::take_plain_headers(&*spec.header_converter, &mut record)),
+            _ => None,
+        };
+
         let (topic, key_schema, value_schema) =
             (&record.topic, record.key_schema.as_ref(), record.value_schema.as_ref());
         if self.is_reserved(spec, topic) {
@@ -206,10 +213,7 @@ impl RecordSender {
             };
             (key.0, value.0, added.as_deref().unwrap_or(headers))
         };
-        let of_marker = match &frame {
-            Some(Frame::Marker { plain_headers, .. }) => Some([&plain_headers[..], headers].concat()),
-            _ => None,
-        };
+        let of_marker = plain_headers.map(|plain| [&plain[..], headers].concat());
 
         let outgoing = ProducerRecord {
             topic,
@@ -239,7 +243,7 @@ impl RecordSender {
     fn is_obsolete(&self, frame: &Frame, origin: &str, topic: &str) -> bool {
         match frame {
             Frame::Obsolete => true,
-            Frame::Marker { is_gone: true, .. } => {
+            Frame::Marker { is_gone: true } => {
                 self.gate.as_ref().is_some_and(|gate| !gate.is_sole_origin(origin, topic))
             }
             Frame::Marker { .. } | Frame::Truncation => false,

@@ -12,8 +12,6 @@ pub(super) enum Frame {
     Truncation,
     /// An announcement or an end marker.
     Marker {
-        /// The headers that bypass the header converter.
-        plain_headers: Vec<RawHeader>,
         /// Whether it announces that its table is gone.
         is_gone: bool,
     },
@@ -77,7 +75,7 @@ fn prepare_marker(spec: &mut SourceTaskSpec, gate: Option<&TopicGate>, marker: &
         }
     }
 
-    Frame::Marker { plain_headers: take_plain_headers(&*spec.header_converter, marker), is_gone }
+    Frame::Marker { is_gone }
 }
 
 /// Where the rows of a renamed table go now.
@@ -108,7 +106,7 @@ fn adapt(description: &mut Description, own: &Destination, successor: Option<Suc
 
 /// A sink's worker reads the headers of a marker without a converter, as text or as JSON. Another converter than JSON's
 /// writes that text itself, rejects it, or makes it unreadable.
-fn take_plain_headers(converter: &dyn HeaderConverter, marker: &mut SourceRecord) -> Vec<RawHeader> {
+pub(super) fn take_plain_headers(converter: &dyn HeaderConverter, marker: &mut SourceRecord) -> Vec<RawHeader> {
     if converter.class().ends_with(".JsonConverter") {
         return Vec::new();
     }
