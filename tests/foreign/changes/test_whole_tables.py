@@ -245,6 +245,10 @@ def test_an_end_marker_passes_a_transform_that_drops_tombstones(daemons: Any, pg
 
     command.result()
     run.wait()
+
+    # The files of a source with a filter have no view of current rows.
+    assert run.lake.rest.call("PATCH", "/connectors/shop/config", dict.fromkeys(filtered)).status == 200
+    run.wait()
     run.check_equal()
 
 
