@@ -8,11 +8,8 @@ use crate::{
     row::{Identity, schema},
 };
 use levada_iceberg::{Field, Schema, Type};
-use levada_table_format::records::Description;
-use levada_table_sync::target::{
-    identifying_columns,
-    schema_change::{Changes, counterpart},
-};
+use levada_table_format::records::{Description, counterpart};
+use levada_table_sync::target::{identifying_columns, schema_change::Changes};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -9,6 +9,7 @@ mod skips;
 mod stops;
 mod stored_offsets;
 mod target_check;
+mod topics;
 
 pub use endpoint_fault::EndpointFault;
 pub use failure::{FailureClass, TableFailure, TableId};
@@ -17,3 +18,4 @@ pub use skips::{FindSkippedChange, HasOpenGap, ReadSettledTime};
 pub use stops::{CheckTable, ReportStops, Retry, StopReporter, StoppedTable};
 pub use stored_offsets::{AlterOffsetsStep, FindReplayStart};
 pub use target_check::CheckTarget;
+pub use topics::MayKeepTopic;

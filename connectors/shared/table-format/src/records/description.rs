@@ -2,7 +2,10 @@
 //!
 //! The parameter belongs to the struct and not to its fields, because Avro defines a named field type only once.
 
-use super::declared::{DeclaredType, Family, Partition};
+use super::{
+    declared::{DeclaredType, Family, Partition},
+    earlier_events::EarlierEvents,
+};
 use crate::is_default;
 use levada_connector_api::Schema;
 use serde::{Deserialize, Serialize};
@@ -57,6 +60,19 @@ pub struct Description {
     /// Only in a change log: whether transforms may give the events other fields than the announced ones. The worker sets it.
     #[serde(skip_serializing_if = "is_default")]
     pub is_transformed: bool,
+    /// Only in a change log: the topic that its present name would have, if it has another one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub named_topic: Option<String>,
+    /// Only in a change log: those of its former qualified names that other tables have taken since.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reused_names: Vec<String>,
+    /// Only in a change log: since when its events may hide more than earlier ones, in milliseconds since the epoch. That is
+    /// the time of its last new mask or narrower row filter. It stands for the filter itself, whose literals can be hidden values.
+    #[serde(skip_serializing_if = "is_default")]
+    pub hides_since_ms: Option<i64>,
+    /// Only in a change log that began without announcements: what is known about the events before this description.
+    #[serde(skip_serializing_if = "is_default")]
+    pub earlier: Option<EarlierEvents>,
 }
 
 /// A column of a [`Description`].
@@ -135,4 +151,18 @@ impl Description {
     pub fn column_of(&self, field: &str) -> Option<&ColumnDescription> {
         self.columns.iter().find(|column| column.field() == field)
     }
+}
+
+/// The column of `wanted` that is `column` of `known`: the one with its number in the same table, and the one with its name
+/// in another table. This also maps the fields of a replayed record to the columns of today.
+pub fn counterpart<'a>(
+    wanted: &'a Description,
+    known: &Description,
+    column: &ColumnDescription,
+) -> Option<&'a ColumnDescription> {
+    let is_same_table = wanted.id == known.id;
+    wanted
+        .columns
+        .iter()
+        .find(|other| if is_same_table { other.number == column.number } else { other.name == column.name })
 }

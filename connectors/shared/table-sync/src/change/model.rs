@@ -79,6 +79,10 @@ pub struct Change {
     /// Whether the added value is a constant which the source has announced, so that a sink can fill it in.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_constant: bool,
+    /// Whether it is a rename that an announcement carries with the column's number. Only a sink that binds columns by name
+    /// then needs a repair.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_announced_rename: bool,
     /// How the worker may correct a change log by itself. `None` if a user decides, as for earlier releases' changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub log_repair: Option<LogRepair>,
@@ -113,6 +117,7 @@ impl Change {
             is_sparse: false,
             only_adds_values: false,
             is_constant: false,
+            is_announced_rename: false,
             log_repair: None,
             has_own_id: true,
             scope: None,

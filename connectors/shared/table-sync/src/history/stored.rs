@@ -43,6 +43,9 @@ pub struct History {
     /// Its topic before transforms.
     #[serde(rename = "levada_topic")]
     pub topic: String,
+    /// The topic that its present name would have, if it has kept another one. Releases up to 0.6.0 do not store it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub named_topic: Option<String>,
     /// Its recent changes without row events.
     #[serde(rename = "levada_changes", skip_serializing_if = "is_default")]
     pub changes: Vec<Change>,

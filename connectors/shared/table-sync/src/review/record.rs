@@ -22,6 +22,10 @@ pub struct TableRecord {
     pub topic: String,
     /// Whether no captured table has that name any more.
     pub is_gone: bool,
+    /// The topic that its present name would have, if it has kept another one.
+    pub named_topic: Option<String>,
+    /// The database's id of the table, also if that is gone. A gone table was renamed if a captured one has its id.
+    pub id: Option<u64>,
     /// See [`History::renamed_to`].
     pub renamed_to: Option<String>,
     /// See [`History::has_successor`].
@@ -101,7 +105,9 @@ impl TableRecord {
         let revision = history.revision();
         let earlier_doubts = history.earlier_doubts;
         let is_read_with_children = history.identity.as_ref().is_some_and(|table| table.has_inherited_rows());
-        let History { topic, is_gone, renamed_to, has_archive, inherited_at, changes, written, .. } = history;
+        let id = history.identity.as_ref().map(|table| table.id).or(history.findings.former_id);
+        let History { topic, named_topic, is_gone, renamed_to, has_archive, inherited_at, changes, written, .. } =
+            history;
         let copy = TableCopy::from_offset(offset.clone());
         let was_complete = copy.was_complete();
         let has_deferred_change = copy.has_deferred_change;
@@ -112,6 +118,8 @@ impl TableRecord {
             table,
             topic,
             is_gone,
+            named_topic,
+            id,
             renamed_to,
             has_successor,
             revision,

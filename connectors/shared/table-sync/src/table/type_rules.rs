@@ -1,21 +1,9 @@
 //! What a source says about the changes between its database's types.
 
-use serde::{Deserialize, Serialize};
+pub use levada_table_format::records::Conversion;
 
 /// The id of a type, and its length, precision or scale in the database's encoding.
 pub type TypeKind = (u64, i32);
-
-/// A type to which a query has to convert a column's earlier files itself. It is a stored format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Conversion {
-    /// A timestamp with a time zone, from one in UTC without.
-    Instant,
-    /// A timestamp in UTC without a time zone, from one with it.
-    LocalTime,
-    /// A decimal without a declared scale, from one with a scale.
-    Decimal,
-}
 
 /// The rules of one database. A column's old type precedes its new one. By default, no change is harmless.
 #[derive(Clone, Copy, Debug)]

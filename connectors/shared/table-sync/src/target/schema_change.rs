@@ -1,6 +1,6 @@
 //! Decides how a copy follows its source from one [`Description`] to the next. Every mirroring sink uses this decision.
 
-use levada_table_format::records::{ColumnDescription, Description};
+use levada_table_format::records::{ColumnDescription, Description, counterpart};
 
 /// The differences between the description that a copy has and a newer one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,20 +53,6 @@ impl<'a> Changes<'a> {
     pub fn retyped(&self) -> impl Iterator<Item = (&'a ColumnDescription, &'a ColumnDescription)> {
         self.matched.iter().copied().filter(|(old, new)| old.sql_type != new.sql_type)
     }
-}
-
-/// The column of `wanted` that is `column` of `known`: the one with its number in the same table, and the one with its name
-/// in another table. This also maps the fields of a replayed record to the columns of today.
-pub fn counterpart<'a>(
-    wanted: &'a Description,
-    known: &Description,
-    column: &ColumnDescription,
-) -> Option<&'a ColumnDescription> {
-    let is_same_table = wanted.id == known.id;
-    wanted
-        .columns
-        .iter()
-        .find(|other| if is_same_table { other.number == column.number } else { other.name == column.name })
 }
 
 /// Orders simultaneous renames, given as (from, to), so that each one's new name is free when it runs. A cycle, such as a

@@ -26,13 +26,10 @@ use crate::{
     },
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, SinkRecord};
-use levada_table_format::records::{Constants, Description, DistinctRows, indexes::IndexList};
+use levada_table_format::records::{Constants, Description, DistinctRows, counterpart, indexes::IndexList};
 use levada_table_sync::{
     resync_remedy,
-    target::{
-        follower::{self, Adoption, Discrepancies, Follower, Side, TableError, TargetCopy},
-        schema_change::counterpart,
-    },
+    target::follower::{self, Adoption, Discrepancies, Follower, Side, TableError, TargetCopy},
 };
 
 /// PostgreSQL's own type for points.

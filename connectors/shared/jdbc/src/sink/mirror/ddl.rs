@@ -11,10 +11,10 @@ use crate::{
     },
 };
 use levada_connector_api::Diagnostic;
-use levada_table_format::records::{ColumnDescription, DeclaredType, Description};
+use levada_table_format::records::{ColumnDescription, DeclaredType, Description, counterpart};
 use levada_table_sync::target::{
     follower::is_replay,
-    schema_change::{Changes, counterpart, order_renames},
+    schema_change::{Changes, order_renames},
 };
 use serde::{Deserialize, Serialize};
 
