@@ -13,6 +13,7 @@ use levada_rest::v1::{Dismissal, Resync, ResyncRequest, ResyncTable};
 use levada_verify::{State, Verdict};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
 
 const POLL: Duration = Duration::from_millis(300);
 
@@ -90,21 +91,47 @@ pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
         let text = lines.iter().fold(String::new(), |text, line| text + &output::clean(line) + "\n");
         return Output { data, names: tables, text }.print(format);
     }
-    output::say(&lines.join("\n"));
-    if !arguments.yes && !output::confirm("Resynchronize?")? {
-        return Err(CliError::runtime("nothing was sent"));
-    }
+    confirm(&lines, arguments, "nothing was sent")?;
+
+    let read = |tables: &[String], resync: &mut Resync| -> Result<(), CliError> {
+        for part in tables.chunks(ResyncRequest::MAX_TABLES) {
+            if resync.reason.is_some() {
+                break;
+            }
+
+            let request = ResyncRequest { tables: part.to_vec(), all: false, dry_run: false, ..request };
+            let started = post(&path, json!(request))?;
+
+            let earlier = std::mem::replace(resync, block_on(follow(&rest, &path, started))?);
+            resync.tables.splice(..0, earlier.tables);
+            resync.topics.splice(..0, earlier.topics);
+        }
+        Ok(())
+    };
 
     let mut resync = Resync::default();
-    for part in tables.chunks(ResyncRequest::MAX_TABLES) {
-        let request = ResyncRequest { tables: part.to_vec(), all: false, dry_run: false, ..request };
-        let started = post(&path, json!(request))?;
+    let (first, later) = tables.split_at(tables.len().min(ResyncRequest::MAX_TABLES));
+    read(first, &mut resync)?;
 
-        let earlier = std::mem::replace(&mut resync, block_on(follow(&rest, &path, started))?);
-        resync.tables.splice(..0, earlier.tables);
-        resync.topics.splice(..0, earlier.topics);
-        if resync.reason.is_some() {
-            break;
+    // The first run lets a waiting source continue. Only then does the source know the tables of a restored server.
+    let mut later = later.to_vec();
+    if arguments.all && resync.reason.is_none() {
+        // A limit would have the whole list rejected for one table.
+        let listing = ResyncRequest { max_deletes: Some(u64::MAX), ..request.clone() };
+        let captured: Resync = decode(&post(&path, json!(listing))?)?;
+        later = without(captured.tables.clone(), first).into_iter().map(|table| table.table).collect();
+
+        let found = Resync { tables: without(captured.tables, &tables), ..captured };
+        if !found.tables.is_empty() {
+            confirm(&effects(&found, arguments.max_deletes), arguments, "the remaining tables were not sent")?;
+        }
+    }
+    read(&later, &mut resync)?;
+
+    if resync.reason.is_none() {
+        let results: Vec<_> = resync.tables.iter().map(|table| table.table.clone()).collect();
+        for ResyncTable { table, .. } in without(plan.tables, &results) {
+            output::say(&format!("{table}: the source no longer captures it, so it was not read"));
         }
     }
 
@@ -126,6 +153,19 @@ pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
              with --dismiss",
         )),
     }
+}
+
+/// Shows the `effects` of a plan, and fails with `refusal` unless the user accepts them.
+fn confirm(effects: &[String], arguments: &ResyncArgs, refusal: &'static str) -> Result<(), CliError> {
+    output::say(&effects.join("\n"));
+    if arguments.yes || output::confirm("Resynchronize?")? { Ok(()) } else { Err(CliError::runtime(refusal)) }
+}
+
+/// The tables that have none of these names.
+fn without(mut tables: Vec<ResyncTable>, names: &[String]) -> Vec<ResyncTable> {
+    let names: BTreeSet<_> = names.iter().collect();
+    tables.retain(|table| !names.contains(&table.table));
+    tables
 }
 
 /// Who receives the rows, and what happens to each copy.

@@ -68,11 +68,9 @@ def test_why_reads_the_log_and_the_files_and_its_remedy_corrects_them(site, data
     if not isinstance(database, postgres.Server):
         # The binlog has gone back, so only a user can accept the server.
         levada.wait_for(lambda: "resync shop --all" in cli(restored, "why", code=None), 120, restored.log_tail)
-        cli(restored, "resync", "shop", "--all", "--yes")
 
-        # The source did not know this table when that was requested.
-        levada.wait_for(lambda: "resync shop copy.later" in cli(restored, "why", "--all", code=None), 120, restored.log_tail)
-        cli(restored, "resync", "shop", "copy.later", "--yes")
+        # The source finds `later` only once it continues.
+        assert "copy.later" in cli(restored, "resync", "shop", "--all", "--yes")
     check(restored, "later", 2)
     check(restored, "t", 1)
     assert Page(restored.rest_url).values("levada_cluster_suspended") == [0]

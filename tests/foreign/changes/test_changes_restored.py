@@ -126,11 +126,12 @@ def test_a_disk_snapshot_is_recognized_although_its_log_has_passed_the_position(
 
 
 def test_a_database_that_is_restored_from_a_dump_replaces_no_row(daemons, pg):  # noqa: F811
-    def create_database():
+    def create_database(other):
         pg.sql("CREATE DATABASE shop")
         pg.sql(f"CREATE SCHEMA copy; {TABLE}", "shop")
+        pg.sql(f"CREATE TABLE copy.{other} (id int PRIMARY KEY); INSERT INTO copy.{other} VALUES (7)", "shop")
 
-    create_database()
+    create_database("late")
     pg.sql("UPDATE copy.t SET v = 2", "shop")
     pipe = Pipeline(daemons(), pg, **{"database.dbname": "shop"})
     pipe.expect("t", "id, v", [(1, 2)])
@@ -138,10 +139,12 @@ def test_a_database_that_is_restored_from_a_dump_replaces_no_row(daemons, pg):  
     pipe.stop()
     eventually(lambda: pg.sql("SELECT active FROM pg_replication_slots"), "f", pipe.worker)
     pg.sql("DROP DATABASE shop WITH (FORCE)")
-    create_database()
+    create_database("returned")
     pipe.resume()
 
+    # The command skips the table that the dump lacks, and reads the one that only the dump has.
     expect_wait_until_resynchronized(pipe, "another database", [(1, 1)])
+    pipe.expect("returned", "id", [(7,)])
 
 
 @pytest.mark.slow

@@ -62,6 +62,8 @@ pub(crate) struct Plan {
     pub confirmation: Option<Confirmation>,
     /// See [`ResyncRequest::cautious`].
     pub is_cautious: bool,
+    /// The request, if it is for all tables. It also means those that the source finds after a gap.
+    pub request_for_all: Option<ResyncRequest>,
 }
 
 impl Plan {
@@ -75,7 +77,8 @@ impl Plan {
     pub(crate) fn requested(pipeline: &Pipeline, request: &ResyncRequest) -> Result<Self, InvalidRequest> {
         let consumers = Consumers::of(pipeline);
 
-        let mut plan = Self { is_cautious: request.cautious, ..Self::default() };
+        let request_for_all = request.all.then(|| request.clone());
+        let mut plan = Self { is_cautious: request.cautious, request_for_all, ..Self::default() };
         for record in select_tables(&consumers, request)? {
             plan.add(&consumers, record, request.max_deletes)?;
         }

@@ -8,7 +8,7 @@ use super::{
     comparison::Comparison,
     logs::{refilling, resumption},
     rejection::{Interruption, KEYLESS},
-    request::{Plan, Repair},
+    request::{Plan, Repair, ResyncRequest},
     run_report::{ResyncSink, RunPhase, RunReport},
     turn::{ReceiptPoll, Turn},
 };
@@ -73,6 +73,8 @@ pub(crate) struct Run {
     confirmation: Option<Confirmation>,
     /// Whether its request accepts no hazard.
     is_cautious: bool,
+    /// See [`Plan::request_for_all`].
+    request_for_all: Option<ResyncRequest>,
     /// What an automatic run sends to change logs.
     log_repair: Option<LogRepair>,
     repairs: VecDeque<Repair>,
@@ -101,6 +103,7 @@ impl Run {
             confirmed: None,
             confirmation: plan.confirmation,
             is_cautious: plan.is_cautious,
+            request_for_all: plan.request_for_all,
             log_repair,
             repairs: plan.repairs.into(),
             irreplaceable: plan.irreplaceable,
@@ -208,7 +211,7 @@ impl Run {
     }
 
     /// Waits until the source has recorded its gap, because the rows close only the changes from before their request.
-    fn follow_resumption(&self, turn: &mut Turn<'_>, signalled_at: Duration) -> Stage {
+    fn follow_resumption(&mut self, turn: &mut Turn<'_>, signalled_at: Duration) -> Stage {
         let pipeline = turn.pipeline;
 
         if pipeline.source.gap.is_some() {
@@ -223,11 +226,52 @@ impl Run {
             turn.consumers.latest(record).is_none_or(|now| now.last_gap() > Some(record.revision))
         };
         if self.records.iter().all(is_recorded) || turn.now >= signalled_at + GAP_TIMEOUT {
-            return Stage::Planned;
+            // The plan has the tables from before the gap, and a restored server may have others.
+            self.add_found_tables(pipeline);
+            self.remove_gone_tables(turn);
+
+            let has_readable = self.records.iter().any(|record| !self.irreplaceable.contains(&record.table));
+            return if has_readable { Stage::Planned } else { Stage::Ending(None) };
         }
 
         turn.commands.push(Command::DemandCommit);
         Stage::Resuming(signalled_at)
+    }
+
+    /// Extends a request for all tables to those that the source has found since. The planned ones keep their limits.
+    fn add_found_tables(&mut self, pipeline: &Pipeline) {
+        let Some(request) = &self.request_for_all else { return };
+
+        let planned: BTreeSet<_> = self.records.iter().map(|record| &record.table).collect();
+        let found = pipeline.captured().map(|record| &record.table).filter(|table| !planned.contains(table));
+        let tables: Vec<_> = found.take(ResyncRequest::MAX_TABLES.saturating_sub(planned.len())).cloned().collect();
+        if tables.is_empty() {
+            return;
+        }
+
+        // Tables that the request does not allow stay reported, with a remedy of their own.
+        let request = ResyncRequest { tables, all: false, ..request.clone() };
+        let Ok(plan) = Plan::requested(pipeline, &request) else { return };
+
+        self.records.extend(plan.records);
+        self.report.tables.extend(plan.tables);
+        self.report.topics.extend(plan.topics);
+        self.repairs.extend(plan.repairs);
+        self.irreplaceable.extend(plan.irreplaceable);
+        self.confirmation.get_or_insert_default().0.extend(plan.confirmation.into_iter().flat_map(|limits| limits.0));
+    }
+
+    /// Leaves out the tables that the source no longer captures. Nothing can read them, and each has its own report.
+    fn remove_gone_tables(&mut self, turn: &Turn<'_>) {
+        // A table that its row filter has stopped was not captured when it was requested either.
+        self.records.retain(|record| record.is_gone || turn.consumers.latest(record).is_some());
+        let remaining: BTreeSet<_> = self.records.iter().map(|record| &record.table).collect();
+
+        self.report.tables.retain(|table| remaining.contains(&table.table));
+        for repair in &mut self.repairs {
+            repair.scope.tables.retain(|table| remaining.contains(table));
+        }
+        self.repairs.retain(|repair| !repair.scope.tables.is_empty());
     }
 
     fn signal(&self, turn: &Turn<'_>) -> String {

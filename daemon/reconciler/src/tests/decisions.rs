@@ -355,6 +355,44 @@ fn a_table_without_a_key_is_read_only_after_a_truncation() {
 }
 
 #[test]
+fn a_request_that_resumes_its_source_reads_the_tables_that_it_captures_then() {
+    let named = |tables: &[&str]| ResyncRequest {
+        tables: tables.iter().map(ToString::to_string).collect(),
+        ..ResyncRequest::default()
+    };
+    let all = ResyncRequest { all: true, ..ResyncRequest::default() };
+
+    for (request, expected) in [(all, &["b", "c"][..]), (named(&["a", "b"]), &["b"]), (named(&["a"]), &[])] {
+        let mut pipeline = World::new(0, Preset::Changes).pipeline();
+        pipeline.source.gap = Some(StreamGap::Diverged);
+        pipeline.records_mut()[2].is_gone = true;
+
+        let mut reconciler = Reconciler::new(0, false);
+        reconciler.request(&pipeline, &request, SECOND).unwrap();
+        reconciler.step(&pipeline, &[], SECOND);
+
+        // The restore has removed `a`, and brought `c` back.
+        pipeline.source.gap = None;
+        for record in pipeline.records_mut() {
+            record.is_gone = record.table == "a";
+            record.revision += 10;
+            record.changes =
+                vec![Change { revision: record.revision, ..Change::new(Certainty::Likely, ChangeSubject::Gap, "") }];
+        }
+
+        let commands = reconciler.step(&pipeline, &[], SECOND * 2);
+        let report = commands.iter().find_map(|command| match command {
+            Command::ShowRun(report) => Some(report),
+            _ => None,
+        });
+        assert_eq!(report.unwrap().tables.iter().map(|table| table.table.as_str()).collect::<Vec<_>>(), expected);
+
+        reconciler.step(&pipeline, &[], SECOND * 3);
+        assert_eq!(reconciler.has_run(SOURCE), !expected.is_empty());
+    }
+}
+
+#[test]
 fn a_keyed_copy_gets_the_rows_that_a_new_table_had_before_its_capture() {
     let pipeline = differing(Change::new(Certainty::Likely, ChangeSubject::New, "it had rows"));
     assert_eq!(repair_limit(&pipeline, None), Some(0));
