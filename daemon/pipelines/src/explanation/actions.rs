@@ -20,7 +20,7 @@ use levada_connect::{
 use levada_connector_api::{Action, DiagnosticKind, Fix, Remedy};
 use levada_monitor::health::ProblemKind;
 use levada_table_format::calls::EndpointFault;
-use levada_table_sync::kinds::{NEEDS_RESYNC, QUERY_CHANGED};
+use levada_table_sync::kinds::{CATALOG_HELD, NEEDS_RESYNC, QUERY_CHANGED, TABLE_NOT_SERVED};
 use std::collections::BTreeSet;
 
 /// More tables than this get the command for all of them, if there is one.
@@ -239,6 +239,10 @@ fn without_remedy(report: &Report<'_>) -> Vec<Step> {
         _ if report.is_being_repaired() => advice("Nothing. The worker repairs this while the source runs."),
         _ if report.kind_name() == DISK_FULL => advice("The node then continues by itself."),
         _ if report.kind_name() == RESTARTED => advice("Nothing, unless this recurs. The connector retries by itself."),
+        // These have a remedy whenever someone has to act.
+        _ if [CATALOG_HELD, TABLE_NOT_SERVED].contains(&report.diagnostic.kind) => {
+            advice("Nothing, unless this lasts. The catalog catches up by itself.")
+        }
         _ if report.kind_name() == LOST_HISTORY => {
             dismissal("Nothing can restore that history. Once its readers know, run", report)
         }

@@ -7,7 +7,7 @@ use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Impact, Remedy, Resy
 use levada_monitor::health::{Circumstances, ProblemKind};
 use levada_reconciler::{ChangedTable, outdated_copies, outdated_copy_report};
 use levada_table_format::calls::EndpointFault;
-use levada_table_sync::kinds::TABLE_INCOMPLETE;
+use levada_table_sync::kinds::{CATALOG_HELD, TABLE_INCOMPLETE, TABLE_NOT_SERVED};
 
 #[derive(Default)]
 struct Connector {
@@ -125,6 +125,17 @@ fn a_refill_that_its_source_has_stopped_does_not_end_by_itself() {
     assert_eq!(problems.len(), 1);
     assert_eq!(problems[0].kind, DiagnosticKind::TABLE_STOPPED);
     assert!(problems[0].consequence.contains("keep the previous rows"));
+}
+
+#[test]
+fn a_catalog_that_waits_for_nobody_asks_for_no_correction() {
+    for kind in [CATALOG_HELD, TABLE_NOT_SERVED] {
+        let note = Diagnostic::note("nobody has to act").with_kind(kind).with_table("t");
+        let problems = explain(&[Connector::new("current", ProblemKind::Reported, &[note]).reports()]);
+
+        let instruction = &problems[0].action[0].instruction;
+        assert!(instruction.starts_with("Nothing"), "{instruction}");
+    }
 }
 
 #[test]
