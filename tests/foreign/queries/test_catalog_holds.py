@@ -451,12 +451,13 @@ def test_a_held_moment_keeps_its_snapshots_and_files_through_hundreds_of_commits
 
     keys = {"commit.interval.ms": "100", "snapshot.max.rows.per.second": "10", "incremental.snapshot.chunk.size": "10"}
     run = Run(daemons, database, **keys)
+    run.bank.server.sql("CREATE TABLE copy.spare (id int PRIMARY KEY); INSERT INTO copy.spare VALUES (1)")
     run.catch_up()
 
     # The repair reads these rows for two minutes.
     run.bank.commit(f"INSERT INTO copy.savings SELECT generate_series({ROWS}, 1200), 0.25")
     run.wait_for_total("savings")
-    run.convert("savings")
+    run.bank.commit("BEGIN; ALTER TABLE copy.spare RENAME TO other; ALTER TABLE copy.savings ALTER amount TYPE decimal(12, 0); COMMIT")
 
     with run.bank.running():
         levada.wait_for(lambda: "holds all tables" in run.why(), 60, run.why)
@@ -466,6 +467,7 @@ def test_a_held_moment_keeps_its_snapshots_and_files_through_hundreds_of_commits
         time.sleep(70)
         levada.wait_for(lambda: commits() > 150, 30, commits)
         assert run.read() == held
+        assert run.query("FROM shop.copy.spare") == [{"id": 1}]
         assert os.path.exists(run.load("checking").metadata_location)
 
     levada.wait_for(lambda: run.read() == run.bank.commits, 120, run.why)

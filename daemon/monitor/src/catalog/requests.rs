@@ -18,7 +18,10 @@ use levada_env::{
     time::{self, Duration},
 };
 use levada_status::time::SinkMoment;
-use levada_table_sync::target::warehouse::{LoadError, OpenWarehouse, Warehouse};
+use levada_table_sync::{
+    kinds::TABLE_NOT_SERVED,
+    target::warehouse::{LoadError, OpenWarehouse, Warehouse},
+};
 use levada_telemetry::secrets;
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
@@ -95,6 +98,12 @@ impl Catalogs {
     /// The tables of a sink.
     pub fn listing<'a>(&'a self, sink: &'a str) -> BoxFuture<'a, Result<Arc<Listing>>> {
         Box::pin(async move { self.listing_of(&*self.opened(sink).await?).await })
+    }
+
+    /// Fails with the reason if a table is not listed because it waits for a user. Readers would not show a 404's message.
+    pub fn check_unlisted(&self, sink: &str, table: &str) -> Result<()> {
+        let moments = status_records::served_moments(&self.monitor, sink).unwrap_or_default();
+        check_unlisted(&moments, sink, table)
     }
 
     /// The body of a response about a table. The time of a pinned `reading` is a result of [`Self::moment_at`].
@@ -227,6 +236,17 @@ impl Catalogs {
     }
 }
 
+fn check_unlisted(moments: &ServedMoments, sink: &str, table: &str) -> Result<()> {
+    let mut unserved = moments.notes.iter().filter(|note| note.kind == TABLE_NOT_SERVED);
+    if !unserved.any(|note| note.table.as_deref() == Some(table)) {
+        return Ok(());
+    }
+
+    Err(CatalogError::NoMoment(format!(
+        "Table {table} is not served yet, because it lacks rows until a user acts. `levada why {sink}` says who has to act"
+    )))
+}
+
 /// The message of a load that a table cannot serve.
 fn rejected(sink: &str, table: &str, reading: Reading, rejection: Rejection) -> String {
     let moment = if matches!(reading, Reading::Pinned(_)) { "this moment" } else { "the moment of the other tables" };
@@ -251,5 +271,20 @@ impl Opened {
             call(&*warehouse)
         };
         tokio::task::spawn_blocking(run).await.map_err(|error| CatalogError::Unavailable(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::Diagnostic;
+
+    #[test]
+    fn only_an_unlisted_table_that_awaits_a_user_fails_with_a_reason() {
+        let note = Diagnostic::note("").with_kind(TABLE_NOT_SERVED).with_table("public.moved");
+        let moments = ServedMoments { notes: vec![note], ..ServedMoments::default() };
+
+        assert!(matches!(check_unlisted(&moments, "current", "public.moved"), Err(CatalogError::NoMoment(_))));
+        assert_eq!(check_unlisted(&moments, "current", "public.other"), Ok(()));
     }
 }

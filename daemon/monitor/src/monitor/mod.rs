@@ -61,7 +61,7 @@ pub(crate) use observation::WorkerObservation;
 pub use observe::local_paths::scan_local_paths;
 pub(crate) use observe::pipeline_checks;
 pub(crate) use observe::sink_positions::sink_consumer;
-pub(crate) use state::{Ages, MAX_RUNS, Runs, SinkPositions, is_of};
+pub(crate) use state::{Ages, MAX_RUNS, Runs, SinkPositions, gone_of, is_of};
 pub use state::{HeldLog, Monitor, Profiles, RecordHold};
 pub(crate) use verification::{INTERVAL_KEY, Services, deliver, reviews, serve_requests};
 pub use verification::{VerifyError, verify};

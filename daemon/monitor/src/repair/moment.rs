@@ -80,15 +80,21 @@ pub(super) async fn find(host: &RepairHost, source: &str, sink: &str) -> Result<
     Ok(roster.moment(&cut, reported.as_ref()))
 }
 
+/// The captured tables at one moment.
+pub(super) struct Fits {
+    pub tables: Vec<TableFit>,
+    /// Whether the moment is also the source's present state, as in an idle database.
+    pub is_present: bool,
+}
+
 /// How well the tables fit the moment that a sink of current tables has `reported`.
-pub(super) async fn fits(
-    host: &RepairHost,
-    source: &str,
-    sink: &str,
-    reported: &Moment,
-) -> Result<Vec<TableFit>, RepairError> {
+pub(super) async fn fits(host: &RepairHost, source: &str, sink: &str, reported: &Moment) -> Result<Fits, RepairError> {
     let (roster, cut, _) = gather(host, source, sink, || Ok(Some(reported.clone()))).await?;
-    Ok(roster.fits(&cut, reported))
+    let tables = roster.fits(&cut, reported);
+
+    // The source stores a new or changed table before the cut that follows it.
+    let is_present = !roster.has_later_cut && tables.iter().all(|table| table.fit.is_servable());
+    Ok(Fits { tables, is_present })
 }
 
 /// The tables as they stand now, with the moment that a sink of current tables has `reported` and its cut, or else with the
@@ -184,8 +190,9 @@ async fn choose_cut(
         doubts.lock().extend(doubted);
         true
     };
-    reader.newest(bus, note_doubts).await?;
+    let newest = reader.newest(bus, note_doubts).await?;
 
+    roster.has_later_cut = newest.is_some_and(|newest| newest.sequence > cut.sequence);
     roster.note_later_doubts(doubts.into_inner());
     Ok(Some(cut))
 }

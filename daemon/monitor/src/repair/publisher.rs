@@ -7,13 +7,13 @@
 
 use super::{
     host::RepairHost,
-    moment,
+    moment::{self, Fits},
     served_tables::{self, Lister, Proof, Shown},
     served_times::{Served, ServedTimes},
 };
 use crate::{
     catalog,
-    monitor::{WorkerObservation, demand_commit, job::Job},
+    monitor::{WorkerObservation, demand_commit, gone_of, job::Job},
     pipeline::Chain,
 };
 use levada_bus::BusError;
@@ -22,13 +22,16 @@ use levada_env::{
     Clock, Instant, RealClock,
     time::{self, Duration},
 };
-use levada_reconciler::{Candidate, CopyFreshness, Decision, Fit, Hold, TableFit};
+use levada_reconciler::{Candidate, CopyFreshness, Decision, Fit, Hold};
 use levada_status::{
     standing::Reason,
     time::{MomentError, SinkMoment},
 };
 use levada_table_sync::consistency::Moment;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 use tokio::sync::Mutex;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -349,7 +352,7 @@ impl Publisher {
         self.hold_or_advance(sink, served, &inputs, &fits, pair).await?;
 
         // A doubt may end between two samples, and a hold ends with time.
-        let may_change = fits.iter().any(|table| table.fit != Fit::Whole);
+        let may_change = fits.tables.iter().any(|table| table.fit != Fit::Whole);
         pair.judged = Some(Judged { inputs, due_at: may_change.then(|| began + pause) });
         Ok(())
     }
@@ -360,7 +363,7 @@ impl Publisher {
         sink: &str,
         mut served: ServedMoments,
         JudgedInputs { reported, version, .. }: &JudgedInputs,
-        fits: &[TableFit],
+        Fits { tables: fits, is_present }: &Fits,
         pair: &mut Pair,
     ) -> Result<(), BusError> {
         let host = &self.host;
@@ -385,7 +388,11 @@ impl Publisher {
             return if is_first { Ok(()) } else { self.store(sink, Some(served)).await };
         }
 
-        let verdict = served_tables::verdict(&served, &listed, fits, &decision, RealClock.wall_ms());
+        // The served moment keeps its names. But in an idle database, no later moment would follow a table's drop.
+        let gone = if is_newer || *is_present { BTreeSet::new() } else { self.gone_topics(&source).await };
+        let kept = served_tables::kept(&served, &listed, fits, &gone);
+
+        let verdict = served_tables::verdict(&served, &listed, fits, &kept, &decision, RealClock.wall_ms());
         if is_first {
             served.push(reported.clone(), RealClock.wall_ms());
         } else if is_newer {
@@ -395,9 +402,14 @@ impl Publisher {
         served.judge(verdict);
         self.store(sink, Some(served)).await?;
 
-        let tables = fits.iter().map(|table| (table.topic.clone(), table.fit.is_servable())).collect();
-        pair.shown = Some(Shown { snapshot_ms: reported.snapshot_time_ms, version: *version, tables });
+        pair.shown = Some(Shown::new(reported.snapshot_time_ms, *version, fits, kept));
         Ok(())
+    }
+
+    /// Has the topics of the tables that a source no longer captures.
+    async fn gone_topics(&self, source: &str) -> BTreeSet<String> {
+        let Some(profile) = self.host.profile(source).await else { return BTreeSet::new() };
+        gone_of(&profile, &self.host.offsets().tables.all(source))
     }
 
     /// Whether a working pipeline has had rows beyond the `served` moment for a long time, and has `reported` no later one.

@@ -25,6 +25,16 @@ pub(super) struct Shown {
     pub tables: BTreeMap<String, bool>,
 }
 
+impl Shown {
+    /// The [`kept`] tables were not judged, so they only stay listed as they are.
+    pub(super) fn new(snapshot_ms: i64, version: u64, fits: &[TableFit], kept: BTreeSet<String>) -> Self {
+        let judged = fits.iter().map(|table| (table.topic.clone(), table.fit.is_servable()));
+        let tables = judged.chain(kept.into_iter().map(|topic| (topic, false))).collect();
+
+        Self { snapshot_ms, version, tables }
+    }
+}
+
 impl Proof {
     /// That of a sink without moments.
     pub(super) fn of_standings(copies: &[CopyFreshness]) -> Self {
@@ -109,19 +119,43 @@ pub(super) fn services<'a>(
     listed.map(|table| (table.topic.clone(), service(table))).collect()
 }
 
+/// The `listed` tables that the served moment still has, although they are `gone` by now. All are given by their topics.
+pub(super) fn kept(
+    served: &ServedMoments,
+    listed: &BTreeMap<String, Service>,
+    fits: &[TableFit],
+    gone: &BTreeSet<String>,
+) -> BTreeSet<String> {
+    let captured: BTreeSet<_> = fits.iter().map(|table| &table.topic).collect();
+    let has_ended = |topic: &str| served.verdicts.last().and_then(|last| last.reason(topic)) == Some(Reason::Dropped);
+
+    let is_kept = |topic: &&String| listed.contains_key(*topic) && !captured.contains(topic) && !has_ended(topic);
+    gone.iter().filter(is_kept).cloned().collect()
+}
+
 /// The verdict on a moment that a `decision` lets follow those that are `served`.
 pub(super) fn verdict(
     served: &ServedMoments,
     listed: &BTreeMap<String, Service>,
     fits: &[TableFit],
+    kept: &BTreeSet<String>,
     decision: &Decision,
     now_ms: i64,
 ) -> StepStatus {
     let mut verdict = StepStatus::default();
 
+    // Nothing is known of a gone table but its last verdict.
+    if let Some(last) = served.verdicts.last() {
+        for topic in kept {
+            verdict.out_of_step.extend(last.out_of_step.get(topic).map(|reason| (topic.clone(), *reason)));
+            verdict.failing.extend(last.failing.get(topic).map(|failing| (topic.clone(), *failing)));
+            verdict.withheld.extend(last.withheld.get(topic).map(|columns| (topic.clone(), columns.clone())));
+        }
+    }
+
     // Readers must not get a dropped table at later moments, although it leaves the list only afterwards.
-    let captured: BTreeSet<_> = fits.iter().map(|table| &table.topic).collect();
-    let dropped = listed.keys().filter(|topic| !captured.contains(topic)).map(|topic| (topic, Reason::Dropped));
+    let present: BTreeSet<_> = fits.iter().map(|table| &table.topic).chain(kept).collect();
+    let dropped = listed.keys().filter(|topic| !present.contains(topic)).map(|topic| (topic, Reason::Dropped));
 
     for (topic, reason) in decision.failing.iter().map(|table| (&table.topic, table.reason)).chain(dropped) {
         let known = served.verdicts.last().and_then(|last| last.failing.get(topic)).copied();
@@ -176,6 +210,26 @@ mod tests {
 
         let excluded = TableRecord { is_gone: true, ..TableRecord::default() };
         assert_eq!(whole_ms(&excluded, Some(&known), 1, Some(true)), None);
+    }
+
+    #[test]
+    fn the_served_moment_keeps_its_gone_tables_as_they_were() {
+        let topics = ["sound", "stopped", "ended"].map(str::to_owned);
+        let listed: BTreeMap<_, _> = topics.iter().map(|topic| (topic.clone(), Service::Served)).collect();
+
+        let mut last = StepStatus::default();
+        for (topic, reason) in [("stopped", Reason::Stopped), ("ended", Reason::Dropped)] {
+            last.out_of_step.insert(topic.to_owned(), reason);
+            last.failing.insert(topic.to_owned(), FailingTable::default());
+        }
+        let served = ServedMoments { verdicts: vec![last.clone()], ..ServedMoments::default() };
+
+        let kept = kept(&served, &listed, &[], &topics.into());
+        assert_eq!(verdict(&served, &listed, &[], &kept, &Decision::default(), 99), last);
+        assert_eq!(Vec::from_iter(Shown::new(50, 1, &[], kept).tables.into_keys()), ["sound", "stopped"]);
+
+        let later = verdict(&served, &listed, &[], &BTreeSet::new(), &Decision::default(), 99);
+        assert_eq!(later.reason("sound"), Some(Reason::Dropped));
     }
 
     #[test]

@@ -108,13 +108,15 @@ impl Subject {
     }
 
     /// The namespace and the name of a listed table.
-    fn table(&self) -> Result<[String; 2]> {
+    fn table(&self, rest: &RestState) -> std::result::Result<[String; 2], CatalogError> {
         // The specification has no other error for a missing namespace here.
         let namespace = decoded(&self.names[0], |name| self.listing.tables(name).is_some());
         let namespace = namespace.unwrap_or_else(|missing| missing);
 
-        let name = decoded(&self.names[1], |name| self.listing.contains(&namespace, name))
-            .map_err(|name| CatalogError::NoTable(format!("{namespace}.{name}")))?;
+        let name = decoded(&self.names[1], |name| self.listing.contains(&namespace, name)).map_err(|name| {
+            let table = format!("{namespace}.{name}");
+            rest.catalogs.check_unlisted(&self.prefix.sink, &table).err().unwrap_or(CatalogError::NoTable(table))
+        })?;
         Ok([namespace, name])
     }
 }
@@ -175,10 +177,12 @@ pub(crate) async fn table(
     headers: HeaderMap,
     subject: Subject,
 ) -> Result<Response> {
-    let table = subject.table()?;
-    if method == Method::HEAD {
+    // A table that fails exists, so a reader goes on to load it, and gets the reason.
+    let table = subject.table(&rest);
+    if method == Method::HEAD && matches!(table, Ok(_) | Err(CatalogError::NoMoment(_))) {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
+    let table = table?;
 
     let wanted = if needs_metadata_log(&headers) {
         Wanted::TableWithLog(format!("{}{}/metadata", base_url(&rest, &headers), uri.path()))
@@ -203,7 +207,7 @@ pub(crate) async fn file(
     uri: Uri,
     subject: Subject,
 ) -> Result<Response> {
-    let table = subject.table()?;
+    let table = subject.table(&rest)?;
     let name = uri.path().rsplit('/').next().unwrap_or_default();
     let wanted = Wanted::file(name).ok_or_else(|| Failure::new(StatusCode::NOT_FOUND, "Unknown metadata file"))?;
 

@@ -50,7 +50,7 @@ pub struct Candidate<'a> {
     pub reads: &'a [ItemProgress],
 }
 
-/// A listed table that cannot show the newest moment.
+/// A table that cannot show the newest moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Laggard {
     /// Its qualified name in the source.
@@ -59,7 +59,8 @@ pub struct Laggard {
     pub topic: String,
     /// Why it cannot.
     pub reason: Reason,
-    pub(super) service: Service,
+    /// `None` if it is not listed.
+    pub(super) service: Option<Service>,
     pub(super) wait: Wait,
     pub(super) needs_user: Option<NeedsUser>,
 }
@@ -71,6 +72,8 @@ pub struct Decision {
     pub holding: Vec<Laggard>,
     /// The tables that fail at the moment that is served after this decision.
     pub failing: Vec<Laggard>,
+    /// The tables that are not listed until a user acts. They hold nothing.
+    pub(super) unlisted: Vec<Laggard>,
     /// Whether the hold has lasted long, so that even a routine one is worth a note.
     pub(super) is_long: bool,
 }
@@ -96,8 +99,15 @@ pub struct Hold {
 impl Hold {
     /// Decides on a candidate. The caller serves it unless a table is holding.
     pub fn decide(&mut self, candidate: Candidate<'_>, now: Duration) -> Decision {
+        let (listed, mut unlisted): (Vec<_>, Vec<_>) = laggards(candidate).partition(|table| table.service.is_some());
+        unlisted.retain(|table| table.needs_user.is_some() || table.reason == Reason::StoppedForUser);
+
+        Decision { unlisted, ..self.decide_on_listed(candidate, listed, now) }
+    }
+
+    fn decide_on_listed(&mut self, candidate: Candidate<'_>, laggards: Vec<Laggard>, now: Duration) -> Decision {
         let (waiting, mut failing): (Vec<_>, Vec<_>) =
-            laggards(candidate).partition(|table| table.service == Service::Served);
+            laggards.into_iter().partition(|table| table.service == Some(Service::Served));
         let slow = self.slow_reads(candidate.reads, now);
 
         // A verdict has to fit one record (invariant 9).
@@ -105,7 +115,7 @@ impl Hold {
             candidate.tables.iter().filter(|it| it.fit != Fit::Whole && candidate.listed.contains_key(&it.topic));
         if waiting.iter().any(|table| table.wait == Wait::Source) || unfit.count() > MAX_RECORDED_TABLES {
             self.since = None;
-            return Decision { holding: waiting, failing, is_long: false };
+            return Decision { holding: waiting, failing, ..Decision::default() };
         }
 
         // At the served moment, a table is as right as it was, unless it is known to have lacked changes.
@@ -132,7 +142,7 @@ impl Hold {
 
         self.since = Some(since);
         let began = *self.began.get_or_insert(now);
-        Decision { holding, failing, is_long: now.saturating_sub(began) >= HURRY_AFTER }
+        Decision { holding, failing, is_long: now.saturating_sub(began) >= HURRY_AFTER, ..Decision::default() }
     }
 
     /// The tables whose remaining rows take longer than the limit, at their rate so far.
@@ -160,10 +170,11 @@ impl Hold {
 fn laggards(candidate: Candidate<'_>) -> impl Iterator<Item = Laggard> {
     candidate.tables.iter().filter_map(move |TableFit { table, topic, fit }| {
         let Fit::Lagging(reason, wait) = *fit else { return None };
-        let service = *candidate.listed.get(topic)?;
+        let service = candidate.listed.get(topic).copied();
 
         // Only a table that lacks changes waits for that decision. Another one may merely have an unfilled column.
-        let needs_user = candidate.needs_user.get(table).filter(|_| reason == Reason::Outdated).cloned();
+        let lacks_changes = reason == Reason::Outdated || (service.is_none() && wait > Wait::Moment);
+        let needs_user = candidate.needs_user.get(table).filter(|_| lacks_changes).cloned();
         let wait = if needs_user.is_some() { wait.max(Wait::User) } else { wait };
         Some(Laggard { table: table.clone(), topic: topic.clone(), reason, service, wait, needs_user })
     })
@@ -246,6 +257,35 @@ mod tests {
         assert_eq!(catalog.at(0, &Fit::Lagging(Reason::Snapshot, Wait::Repair)), "holds");
         assert_eq!(catalog.at(1, &REPAIR), "fails");
         assert!(catalog.last.notes("shop", "current")[0].message.contains("the owner of consumer group billing"));
+    }
+
+    #[test]
+    fn an_unlisted_table_gets_a_note_only_while_it_awaits_a_user() {
+        let mut catalog = Catalog::new();
+        catalog.listed.remove("a");
+        assert_eq!(catalog.at(0, &REPAIR), "advances");
+        assert_eq!(catalog.last.notes("shop", "current"), []);
+
+        catalog.needs_user.insert("a".into(), NeedsUser::ConsumerGroup("billing".into()));
+        assert_eq!(catalog.at(1, &REPAIR), "advances");
+
+        let message = &catalog.last.notes("shop", "current")[0].message;
+        assert!(message.contains("the owner of consumer group billing"), "{message}");
+        assert!(!message.contains("@stale"), "{message}");
+    }
+
+    #[test]
+    fn a_hold_has_one_note_that_counts_its_tables_and_names_the_one_that_awaits_a_user() {
+        let mut catalog = Catalog { other: GAP, ..Catalog::new() };
+        catalog.needs_user.insert("b".into(), NeedsUser::TooManyDeletes { sink: "current".into(), rows: 4 });
+        assert_eq!(catalog.at(0, &GAP), "holds");
+
+        let notes = catalog.last.notes("shop", "current");
+        assert_eq!(notes.len(), 1);
+
+        let message = &notes[0].message;
+        assert!(message.contains("2 tables cannot show a later one. Table b waits"), "{message}");
+        assert!(message.ends_with("the pipeline's operator has to decide on its repair"), "{message}");
     }
 
     #[test]

@@ -12,23 +12,21 @@ use levada_status::standing::Reason;
 use levada_table_sync::kinds::{CATALOG_HELD, TABLE_NOT_SERVED};
 use std::cmp::Reverse;
 
-/// The tables that get a note of each kind.
+/// The most tables that get a note because they are not served.
 const NAMED_TABLES: usize = 20;
 
 impl Decision {
     /// The notes of the `sink` whose tables come from `source`.
     pub fn notes(&self, source: &str, sink: &str) -> Vec<Diagnostic> {
         // Every restart holds the catalog until the next moment.
-        let holding = self.holding.iter().filter(|table| self.is_long || table.wait > Wait::Moment);
-        let held = most_urgent(holding).map(|table| {
-            let text = format!("the catalog holds all tables at an earlier moment for table {}", table.table);
-            (CATALOG_HELD, table, format!("{text}, because {}; {}", cause(table), actor(table)))
-        });
+        let holding = by_urgency(self.holding.iter().filter(|table| self.is_long || table.wait > Wait::Moment));
+        let held = holding.first().map(|first| (CATALOG_HELD, *first, self.describe_hold(first)));
 
-        let failed = most_urgent(self.failing.iter()).map(|table| {
+        let unserved = by_urgency(self.failing.iter().chain(&self.unlisted));
+        let failed = unserved.into_iter().take(NAMED_TABLES).map(|table| {
             let text = format!("the catalog does not serve table {}, because {}", table.table, cause(table));
             let mut text = format!("{text}; {}", actor(table));
-            if table.service != Service::Hidden {
+            if matches!(table.service, Some(Service::Served | Service::Failing)) {
                 text.extend([". The warehouse ", sink, "@stale serves its last whole version"]);
             }
             (TABLE_NOT_SERVED, table, text)
@@ -41,7 +39,25 @@ impl Decision {
             }
             note
         };
-        held.chain(failed).map(note).collect()
+        held.into_iter().chain(failed).map(note).collect()
+    }
+
+    /// A hold concerns the whole catalog, so it has one note. That names the `first` of its tables by urgency.
+    fn describe_hold(&self, first: &Laggard) -> String {
+        let subject = match self.holding.len() {
+            1 => format!(" for table {}", first.table),
+            count => format!(", while {count} tables cannot show a later one. Table {} waits", first.table),
+        };
+        let text = format!(
+            "the catalog holds all tables at an earlier moment{subject}, because {}; {}",
+            cause(first),
+            actor(first)
+        );
+
+        match self.holding.iter().filter(|table| awaits_user(table)).count() {
+            0 | 1 => text,
+            count => format!("{text}. In all, {count} tables wait for a user"),
+        }
     }
 
     /// The note of a sink that has committed rows for a long time without reaching a moment.
@@ -53,14 +69,19 @@ impl Decision {
     }
 }
 
-fn most_urgent<'a>(tables: impl Iterator<Item = &'a Laggard>) -> impl Iterator<Item = &'a Laggard> {
+fn by_urgency<'a>(tables: impl Iterator<Item = &'a Laggard>) -> Vec<&'a Laggard> {
     let mut tables: Vec<_> = tables.collect();
-    tables.sort_by_key(|table| Reverse((table.needs_user.is_some(), table.wait)));
-    tables.into_iter().take(NAMED_TABLES)
+    tables.sort_by_key(|table| Reverse((awaits_user(table), table.wait)));
+    tables
+}
+
+/// A cause in the source outranks a user as what a table waits for, but it still needs that user.
+fn awaits_user(table: &Laggard) -> bool {
+    table.needs_user.is_some() || table.wait == Wait::User || table.reason == Reason::StoppedForUser
 }
 
 fn cause(table: &Laggard) -> &'static str {
-    if table.service == Service::Hidden {
+    if table.service == Some(Service::Hidden) {
         "it has rows from before a new mask or row filter"
     } else if table.wait == Wait::Source {
         "its source may have missed changes, as after a lost slot, a failover or a restore"
@@ -82,7 +103,7 @@ fn actor(table: &Laggard) -> String {
         (None, Wait::Source) if table.reason == Reason::Stopped => {
             "the pipeline's operator has to let the source continue, unless it does so by itself".to_owned()
         }
-        (None, Wait::User) => "the pipeline's operator has to correct that".to_owned(),
+        (None, _) if awaits_user(table) => "the pipeline's operator has to correct that".to_owned(),
         (None, _) => "nobody has to act unless that lasts".to_owned(),
     }
 }

@@ -48,6 +48,8 @@ pub struct Roster {
     /// The names of the tables that have never had an event.
     unwritten: BTreeSet<String>,
     topics: BTreeMap<String, TopicState>,
+    /// Whether the source has written a cut after the chosen one.
+    pub has_later_cut: bool,
 }
 
 impl Roster {
