@@ -226,7 +226,7 @@ mod tests {
 
         let kept = kept(&served, &listed, &[], &topics.into());
         assert_eq!(verdict(&served, &listed, &[], &kept, &Decision::default(), 99), last);
-        assert_eq!(Vec::from_iter(Shown::new(50, 1, &[], kept).tables.into_keys()), ["sound", "stopped"]);
+        assert_eq!(Shown::new(50, 1, &[], kept).tables.into_keys().collect::<Vec<_>>(), ["sound", "stopped"]);
 
         let later = verdict(&served, &listed, &[], &BTreeSet::new(), &Decision::default(), 99);
         assert_eq!(later.reason("sound"), Some(Reason::Dropped));
