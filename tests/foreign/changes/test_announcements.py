@@ -2,6 +2,7 @@
 import itertools
 import re
 import shlex
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import confluent_kafka
@@ -14,12 +15,23 @@ from pyiceberg.exceptions import BadRequestError
 
 from fixtures import levada
 from fixtures.background import repeating
-from fixtures.changes.announcements import MARK_HEADER, Announcement, announcements, events, header, is_event, records
+from fixtures.changes.announcements import (
+    IN_STEP_HEADER,
+    MARK_HEADER,
+    Announcement,
+    announcements,
+    events,
+    header,
+    is_event,
+    marks,
+    records,
+)
 from fixtures.changes.change_files import eventually
 from fixtures.changes.configs import database, pg  # noqa: F401
 from fixtures.changes.pipeline import cli
 from fixtures.changes.refills import SLOW_READS
 from fixtures.changes.view_oracle import CURRENT, Lake
+from fixtures.databases import postgres
 from fixtures.stores.iceberg_readers import Warehouse, duckdb_query
 
 # 0 is the first key that the source tries for an announcement.
@@ -27,11 +39,24 @@ TABLES = """
     CREATE TABLE copy.life (id int PRIMARY KEY, note text); INSERT INTO copy.life VALUES (0, 'a');
     CREATE TABLE copy.empty (id int PRIMARY KEY);
     CREATE TABLE copy.swapped (id int PRIMARY KEY, n int); INSERT INTO copy.swapped VALUES (1, 0), (2, 0);
-    CREATE TABLE copy.converted (id int PRIMARY KEY, amount decimal(12, 2)); INSERT INTO copy.converted VALUES (1, 1.25), (2, 2.25)"""
+    CREATE TABLE copy.converted (id int PRIMARY KEY, amount decimal(12, 2)); INSERT INTO copy.converted VALUES (1, 1.25), (2, 2.25);
+    CREATE TABLE copy.resent (id int PRIMARY KEY, amount int); INSERT INTO copy.resent VALUES (0, 0)"""
+# A repair looks up each key before it deletes the row. For a table as small as this one, the planner could scan it instead.
+PARTITIONS = """
+    ALTER DATABASE postgres SET enable_hashjoin = off; ALTER DATABASE postgres SET enable_mergejoin = off;
+    CREATE TABLE copy.days (id int PRIMARY KEY, amount int) PARTITION BY RANGE (id);
+    CREATE TABLE copy.oldest PARTITION OF copy.days FOR VALUES FROM (0) TO (100);
+    CREATE TABLE copy.newest PARTITION OF copy.days FOR VALUES FROM (100) TO (1000)"""
 OLD_IDS = [1, 2]
 # These rows take a second to read, in which each sink commits several times.
 NEW_IDS = list(range(100, 140))
 OLD_AMOUNTS = [1.25, 2.25]
+# A slow read of these rows would take more than a minute.
+RESENT_ROWS = 3000
+REMAINING_ROWS = 900
+RESEND_PROPERTY = "levada.resend"
+TOMBSTONE_FILTER = {"transforms": "drop", "transforms.drop.type": "Filter", "transforms.drop.predicate": "empty",
+                    "predicates": "empty", "predicates.empty.type": "RecordIsTombstone"}
 
 
 class Shop(Lake):
@@ -53,9 +78,7 @@ class Shop(Lake):
         return announcements(self.node.bootstrap, f"shop.copy.{table}")
 
     def marks(self, table: str) -> list[str]:
-        """A repeated mark counts once, and the limits of end markers are left out."""
-        marks = filter(None, (header(record, MARK_HEADER) for record in self.records(table)))
-        return [mark for mark, _ in itertools.groupby(mark.partition("-")[0] for mark in marks)]
+        return marks(self.node.bootstrap, f"shop.copy.{table}")
 
     def by_path_and_view(self, views: Any, table: str, column: str) -> list[list[Any]]:
         """A column in the order of the ids, in the view of the files and in the Iceberg table."""
@@ -63,10 +86,13 @@ class Shop(Lake):
         found = [views.sql(query.format(table=table)).to_arrow_table(), duckdb_query(self.warehouse, f"shop.copy.{table}", query)]
         return [rows.column(0).to_pylist() for rows in found]
 
+    def load(self, table: str, warehouse: str = "current") -> Any:
+        return RestCatalog("test", uri=f"{self.node.rest_url}/iceberg", warehouse=warehouse).load_table(("copy", table))
+
     def in_catalog(self, table: str, warehouse: str = "current") -> Any:
         """The amounts in the order of the ids, or why the catalog fails the table."""
         try:
-            loaded = RestCatalog("test", uri=f"{self.node.rest_url}/iceberg", warehouse=warehouse).load_table(("copy", table))
+            loaded = self.load(table, warehouse)
         except BadRequestError as error:
             return str(error)
         return [float(amount) for amount in loaded.scan().to_arrow().sort_by("id")["amount"].to_pylist()]
@@ -187,14 +213,76 @@ def check_the_conversion_and_its_remedy(shop: Shop) -> None:
         eventually(lambda warehouse=warehouse: shop.in_catalog("converted", warehouse), right, shop.rest)
 
 
+def fill_the_large_tables(shop: Shop) -> None:
+    """The stream takes these rows, because a first read would be slow."""
+    rows = ", ".join(f"({key}, 0)" for key in range(1, RESENT_ROWS))
+    shop.database.sql(f"INSERT INTO copy.resent VALUES {rows}")
+
+    if shop.is_postgres:
+        shop.database.sql(f"INSERT INTO copy.days SELECT generate_series(98, {99 + REMAINING_ROWS}), 0")
+
+
+def check_a_dropped_partition(shop: Shop) -> None:
+    shop.database.sql("DROP TABLE copy.oldest")
+    eventually(lambda: shop.in_catalog("days"), [0] * REMAINING_ROWS, shop.rest)
+
+
+def check_that_the_remaining_partition_was_not_read(shop: Shop) -> None:
+    # A session reports its statistics at the latest when it ends.
+    shop.run("connectors", "stop", "shop", "--wait")
+    others = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"
+    levada.wait_for(lambda: shop.database.sql(others) == "0", 60, "the sessions have ended")
+
+    rows_read = shop.database.sql("SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'newest'")
+    assert int(rows_read) < REMAINING_ROWS
+
+
+def check_that_a_resynchronization_stays_in_step(shop: Shop) -> None:
+    levada.wait_for(lambda: shop.marks("resent"), 60, shop.why)
+
+    # The catalog serves a later commit with all rows, although the read has sent few of them.
+    shop.database.sql("UPDATE copy.resent SET amount = 1 WHERE id = 0")
+    eventually(lambda: shop.in_catalog("resent"), [1] + [0] * (RESENT_ROWS - 1), shop.rest)
+    assert RESEND_PROPERTY in shop.load("resent").properties
+    assert shop.marks("resent") == ["begin"]
+    assert any(header(record, IN_STEP_HEADER) is not None for record in shop.records("resent"))
+
+
+def check_that_markers_pass_a_tombstone_filter(shop: Shop) -> None:
+    # The resynchronization continues at full speed, and so ends after the filter was added.
+    response = shop.rest.call("PATCH", "/connectors/shop/config", TOMBSTONE_FILTER | dict.fromkeys(SLOW_READS))
+    assert response.status == 200, response
+    eventually(lambda: shop.marks("resent"), ["begin", "end"], shop.rest)
+
+    shop.database.sql("ALTER TABLE copy.resent ADD extra int; DELETE FROM copy.resent WHERE id = 1")
+    eventually(lambda: shop.in_catalog("resent"), [1] + [0] * (RESENT_ROWS - 2), shop.rest)
+    assert RESEND_PROPERTY not in shop.load("resent").properties
+    assert shop.announcements("resent")[-1].fields == ["id", "amount", "extra"]
+
+
 @pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=pytest.mark.slow)], indirect=True)
 def test_consumers_see_each_migration_in_order_and_readers_only_whole_tables(daemons: Any, database: Any) -> None:  # noqa: F811
     # The scenarios have their own tables, and share a pipeline because its start takes longer than they do.
     database.sql(TABLES)
+    if isinstance(database, postgres.Server):
+        database.sql(PARTITIONS)
     shop = Shop(daemons(), database)
     shop.catch_up()
 
+    fill_the_large_tables(shop)
     begin_a_conversion_beside_a_consumer_group(shop)
     check_the_life_of_a_table(shop)
     check_a_swap_under_writes(shop)
     check_the_conversion_and_its_remedy(shop)
+
+    if shop.is_postgres:
+        check_a_dropped_partition(shop)
+
+    with ThreadPoolExecutor(1) as pool:
+        command = pool.submit(shop.run, "resync", "shop", "copy.resent", "--yes")
+        check_that_a_resynchronization_stays_in_step(shop)
+        check_that_markers_pass_a_tombstone_filter(shop)
+        command.result()
+
+    if shop.is_postgres:
+        check_that_the_remaining_partition_was_not_read(shop)

@@ -20,6 +20,7 @@ from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.exceptions import BadRequestError, NoSuchTableError
 
 from fixtures import levada
+from fixtures.changes.announcements import announcements, marks
 from fixtures.changes.configs import create, database, pg, source  # noqa: F401
 from fixtures.changes.moments import UPSERT, iceberg_sink, run_command
 from fixtures.changes.pipeline import cli
@@ -300,6 +301,25 @@ ALL: list[Event] = [Run.convert, Run.swap, Run.add_column, Run.drop_partition, R
                     Run.kill_in_repair, Run.lose_slot, Run.exchange_names, Run.rename_table, Run.rename_column]
 
 
+def check_the_announcements(run: Run) -> None:
+    """The catalog does not depend on announcements, so only the topics show that the four migrations have theirs."""
+    def first_and_last_fields(table: str) -> list[list[str]]:
+        found = announcements(run.node.bootstrap, f"shop.copy.{table}")
+        return [found[0].fields, found[-1].fields]
+
+    def marks_of(table: str) -> list[str]:
+        return marks(run.node.bootstrap, f"shop.copy.{table}")
+
+    original = ["id", "amount", "note"]
+    assert first_and_last_fields("loans") == [original, [*original, run.column("loans", 4, "column_name")]]
+    assert first_and_last_fields("days") == [original, ["id", "amount", run.column("days", 3, "column_name")]]
+
+    # A new column makes no earlier event wrong. The other tables are held until a repair or a resynchronization ends.
+    assert marks_of("loans") == []
+    for table in ("checking", "savings", "days"):
+        assert marks_of(table) in (["begin", "release"], ["begin", "end"]), table
+
+
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_a_transaction_sees_one_state_through_conversions_swaps_and_changed_columns(daemons: Any, pg: Any, database: Any) -> None:  # noqa: F811
     # A run mostly waits, so both databases have theirs at the same time.
@@ -316,6 +336,9 @@ def test_a_transaction_sees_one_state_through_conversions_swaps_and_changed_colu
             run.swap("savings")
             run.add_column("loans")
             run.rename_column("days")
+
+    for run in runs:
+        check_the_announcements(run)
 
 
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=SLOW) for seed in SEEDS])
