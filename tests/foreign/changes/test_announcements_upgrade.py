@@ -110,41 +110,49 @@ def test_a_mixed_group_announces_a_migration_only_after_its_older_worker_has_lef
     def has_scanned(name: str) -> bool:
         return "vat" in new.rest.get(f"/connectors/{name}/offsets").text
 
-    def rows(name: str, table: str) -> list[dict[str, Any]]:
-        return list(duckdb_query(current, f"{name}.copy.{table}", "SELECT id, vat FROM {table} ORDER BY id").to_pylist())
+    def rows(sink: str, name: str) -> list[dict[str, Any]]:
+        return list(duckdb_query(sinks[sink], f"{name}.copy.busy", "SELECT id, vat FROM {table} ORDER BY id").to_pylist())
 
-    database.sql("".join(map(TABLE.format, ["idle", "busy", "untouched"])))
+    def idle_columns() -> dict[tuple[str, str], list[list[str]]]:
+        return {(name, sink): [columns(sinks[sink], f"{name}.copy.{table}") for table in ("idle", "narrowed")]
+                for name in names for sink in sinks}
+
+    database.sql("".join(map(TABLE.format, ["idle", "narrowed", "busy", "untouched"])))
     bootstrap = daemons().bootstrap
     old, new = (workers(bootstrap, ["exactly.once.source.support=enabled"]) for _ in range(2))
     old.binary = older
     old.start()
 
-    # Each worker gets two of the four tasks, so both releases run a source.
-    names = ["shop1", "shop2", "shop3"]
-    current = Warehouse(str(tmp_path / "current"))
-    create(old, **{name: source(database, **{"topic.prefix": name}) for name in names}, current=CURRENT | current.sink_keys())
-    eventually(lambda: [len(found) for found in contents(bootstrap).values()], [1] * 9, old.rest)
-    catch_up(old, "current")
+    names = ["shop1", "shop2"]
+    sinks = {sink: Warehouse(str(tmp_path / sink)) for sink in ("current", "tables")}
+    create(old, **{name: source(database, **{"topic.prefix": name}) for name in names})
+    create(old, **{sink: CURRENT | warehouse.sink_keys() for sink, warehouse in sinks.items()})
+    eventually(lambda: [len(found) for found in contents(bootstrap).values()], [1] * 8, old.rest)
+    catch_up(old, *sinks)
 
+    # The tasks with the last names move, so a source of each release feeds a sink of each.
     new.start()
     owners = wait_until_spread([old, new], 4)
-    upgraded = [name for name in names if owners[name, 0] == worker_id(new)]
+    assert {name for (name, _), owner in owners.items() if owner == worker_id(new)} == {"shop2", "tables"}
 
-    database.sql("ALTER TABLE copy.idle ADD vat int; ALTER TABLE copy.busy ADD vat int; INSERT INTO copy.busy VALUES (2, 'b', 19)")
-    eventually(lambda: [len(events(bootstrap, f"{name}.copy.busy")) for name in names], [2] * 3, new.rest)
+    database.sql("""ALTER TABLE copy.idle ADD vat int; ALTER TABLE copy.narrowed DROP note;
+                    ALTER TABLE copy.busy ADD vat int; INSERT INTO copy.busy VALUES (2, 'b', 19)""")
+    eventually(lambda: [len(events(bootstrap, f"{name}.copy.busy")) for name in names], [2, 2], new.rest)
     eventually(lambda: all(map(has_scanned, names)), True, new.rest)
     assert not [topic for topic in contents(bootstrap) if announcements(bootstrap, topic)]
 
     old.stop()
-    for name, table in [(name, table) for name in upgraded for table in ("idle", "busy")]:
-        [*_, last] = levada.wait_for(lambda topic=f"{name}.copy.{table}": announcements(bootstrap, topic), 120, new.log_tail)
+    for table in ("idle", "busy"):
+        [*_, last] = levada.wait_for(lambda topic=f"shop2.copy.{table}": announcements(bootstrap, topic), 120, new.log_tail)
         assert last.fields == ["id", "note", "vat"]
 
-    catch_up(new, "current")
+    catch_up(new, *sinks)
     for name in names:
-        assert rows(name, "busy") == [{"id": 1, "vat": None}, {"id": 2, "vat": 19}]
-        assert [len(events(bootstrap, f"{name}.copy.{table}")) for table in ("idle", "busy")] == [1, 2]
+        for sink in sinks:
+            assert rows(sink, name) == [{"id": 1, "vat": None}, {"id": 2, "vat": 19}]
+        assert [len(events(bootstrap, f"{name}.copy.{table}")) for table in ("idle", "narrowed", "busy")] == [1, 1, 2]
         assert len(records(bootstrap, f"{name}.copy.untouched")) == 1
 
-    # The idle table has its column whichever release has noticed the migration.
-    assert {name: columns(current, f"{name}.copy.idle") for name in names} == {name: ["id", "note", "vat"] for name in names}
+    # The idle tables have their columns, whichever release has noticed the migration and whichever ran the sink.
+    migrated = {(name, sink): [["id", "note", "vat"], ["id"]] for name in names for sink in sinks}
+    eventually(idle_columns, migrated, new.rest)
