@@ -16,7 +16,7 @@ use levada_connector_api::{
     verify::Written,
 };
 use levada_iceberg::catalog::CatalogConfig;
-use levada_table_format::calls::AlterOffsetsStep;
+use levada_table_format::calls::{AlterOffsetsStep, FollowsRenames};
 use levada_table_sync::{setup::database::Endpoint, target::warehouse::SINK_CLASS};
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -100,6 +100,9 @@ impl SinkConnector for IcebergSink {
     }
 
     fn extension(&self, name: &str, request: &[u8]) -> Response {
+        if name == FollowsRenames::NAME {
+            return respond(request, |FollowsRenames {}| Ok(true));
+        }
         if name != AlterOffsetsStep::NAME {
             return Ok(None);
         }

@@ -9,6 +9,7 @@ use levada_connector_api::{
     Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, Diagnostic,
     OffsetChange, PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, TopicPartition,
     config::{KeyError, Rule},
+    extension::Response,
     inventory::{Inventory, Pin, PinRequest, RecordOrigin},
     verify::{TargetCheck, Written},
 };
@@ -148,6 +149,10 @@ impl SinkConnector for BucketSink {
 
     fn pins(&self, _config: &Config, request: &PinRequest) -> Result<Vec<Pin>> {
         Ok(sink::pins(request))
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        sink::connector_extension(name, request)
     }
 
     fn example_file(&self, config: &Config, topic: &str) -> Option<String> {

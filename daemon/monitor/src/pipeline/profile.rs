@@ -22,7 +22,7 @@ use levada_connector_api::{
 use levada_converters::Encoding;
 use levada_java_compat::regex::JavaRegex;
 use levada_status::keys::AUTOMATIC_RESYNC_KEY;
-use levada_table_format::FileFormat;
+use levada_table_format::{FileFormat, calls::FollowsRenames};
 use levada_telemetry::secrets::{Masks, is_secret_key};
 use levada_transforms::{Effects, aliases, passes_marks};
 
@@ -100,6 +100,8 @@ pub struct Profile {
     pub(super) tolerates_errors: bool,
     /// Whether a sink allows the worker to have a table's rows sent again.
     pub(crate) allows_resync: bool,
+    /// Whether a sink with `preset=changes` binds columns by their announced numbers.
+    pub(crate) follows_renames: bool,
     /// The format of a sink's files, if a query can be given for it.
     pub(crate) file_format: Option<FileFormat>,
     /// The files that a source reads.
@@ -117,6 +119,7 @@ struct Statement {
     declaration: Declaration,
     input_files: Option<InputFilter>,
     example_file: Option<String>,
+    follows_renames: bool,
 }
 
 impl Statement {
@@ -141,7 +144,7 @@ impl Statement {
                     let reads_files = request.call(|name, request| source.extension(name, request))?.flatten();
                     reads_files.map(|_| InputFilter::of_library(plugin, request.config))
                 };
-                Ok(Self { declaration, input_files, example_file: None })
+                Ok(Self { declaration, input_files, ..Self::default() })
             }
             Factory::Sink(create) => {
                 let sink = create()?;
@@ -153,7 +156,14 @@ impl Statement {
                     let request = ExampleFile { config: config.clone(), topic: ANY_TOPIC.to_owned() };
                     request.call(|name, request| sink.extension(name, request))?.flatten()
                 };
-                Ok(Self { declaration, input_files: None, example_file })
+
+                let follows_renames = FollowsRenames {}.call(|name, request| sink.extension(name, request))?;
+                Ok(Self {
+                    declaration,
+                    input_files: None,
+                    example_file,
+                    follows_renames: follows_renames == Some(true),
+                })
             }
         }
     }
@@ -198,7 +208,7 @@ impl Profile {
             statement.complete_with(Statement::of(namesake, &config)?);
         }
 
-        let Statement { declaration, input_files, example_file } = statement;
+        let Statement { declaration, input_files, example_file, follows_renames } = statement;
         let mut profile =
             Self::new(plugin.info.kind, declaration, options, stored, &config).with_key_notes(plugin, converters);
         for ignored in converter_keys::notes(options, profile.kind, &config) {
@@ -214,7 +224,7 @@ impl Profile {
             let unresolved = guesses::complete(unresolved, profile.kind, &config);
             profile.summary = ProfileSummary::new(profile.summary.preset, &profile.declaration, &unresolved);
         }
-        Ok(Self { input_files, example_file, ..profile })
+        Ok(Self { input_files, example_file, follows_renames, ..profile })
     }
 
     /// The profile of a connector that cannot be asked. Its converters are unknown, because its preset may choose them.
@@ -260,6 +270,7 @@ impl Profile {
                 .or_else(|| value("consumer.override.bootstrap.servers")),
             tolerates_errors: value("errors.tolerance").is_some_and(|tolerance| tolerance.eq_ignore_ascii_case("all")),
             allows_resync: preset::is(config, AUTOMATIC_RESYNC_KEY, "true"),
+            follows_renames: false,
             file_format: guesses::file_format(config),
             input_files: None,
             example_file: None,

@@ -121,6 +121,7 @@ pub(super) async fn joining(host: &RepairHost, source: &str, profile: &Profile) 
         connector: Connector { name: name.clone(), ..Connector::default() },
         role: role(Some(profile), source.as_deref()),
         group: SinkTaskOptions::group(name, stored),
+        follows_renames: profile.follows_renames,
         allows_resync: profile.allows_resync,
         compares: !preset::is(stored, COMPARE_KEY, "false"),
         ..Sink::default()
@@ -182,6 +183,7 @@ async fn describe_sink(
         checked_run: facts.task_runs.checked_id(),
         role: Role::Unknown,
         group: SinkTaskOptions::group(name, &config),
+        follows_renames: profile.as_ref().is_some_and(|profile| profile.follows_renames),
         allows_resync: profile.as_ref().is_some_and(|profile| profile.allows_resync),
         has_accepted_target: config.get(ACCEPT_KEY).is_some_and(|value| !value.trim().is_empty()),
         compares: !preset::is(&config, COMPARE_KEY, "false"),

@@ -182,7 +182,7 @@ impl CopySample {
             resyncs: facts.record.resyncs,
             may_be_unread,
             is_read_in_step: read == Some(Unread::InStep),
-            last_change: facts.record.revision,
+            last_change: facts.last_change_in(log),
             rows: Rows::of(facts, log, read == Some(Unread::Lacking)),
             ..Self::default()
         }

@@ -76,6 +76,7 @@ impl Survey {
             let concerns_sink = with_gap.contains(&record.topic)
                 || refilled.contains(&record.table)
                 || record.awaits_repair_end
+                || record.changes.iter().any(|change| change.is_announced_rename)
                 || (record.migrated.is_some() && !logs.is_empty());
             if concerns_sink || (record.has_changes() && record.is_open(&pipeline.own_review(record))) {
                 survey.add(consumers, record);

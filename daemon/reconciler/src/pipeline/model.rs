@@ -139,6 +139,8 @@ pub struct Sink {
     pub group: String,
     /// How it stores a table.
     pub role: Role,
+    /// Whether, as a change log, it binds columns by their announced numbers.
+    pub follows_renames: bool,
     /// Whether it allows the worker to have rows sent again.
     pub allows_resync: bool,
     /// Whether a user has told it to continue in a target that may have the data of another cluster.

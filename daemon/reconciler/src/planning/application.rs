@@ -1,12 +1,12 @@
 //! The part of stream applications in repairs (ADR 34).
 //!
 //! An application's table cannot be compared. But it has the same events as the topic's sinks, so their repair corrects
-//! it too. It counts as a change log only without such a sink, or for a gap of its own.
+//! it too. It counts as a change log only without such a sink, for a gap of its own, or for a rename that all sinks follow.
 
 use super::{facts::CopyFacts, needs_user::NeedsUser};
 use crate::pipeline::{Application, Pipeline};
 use levada_status::repairs::{LogRepairs, Refill};
-use levada_table_sync::TableRecord;
+use levada_table_sync::{Review, TableRecord};
 
 /// Stands for the sink in the application's refills.
 pub(crate) fn refill_name(application: &Application) -> String {
@@ -21,7 +21,14 @@ pub(crate) fn objection(pipeline: &Pipeline, record: &TableRecord) -> Option<Nee
     })
 }
 
-/// The applications that need repairs of their own. `has_sink` says whether a sink keeps the table.
+/// Whether the repairs of a table's `sinks` send all rows that an application needs. `own` is the source's review.
+pub(super) fn is_repaired_with(sinks: &[CopyFacts], record: &TableRecord, own: &Review) -> bool {
+    let mut unsent = record.changes.iter().filter(|change| change.revision > own.sent.max(own.dismissed));
+
+    !sinks.is_empty() && unsent.all(|change| sinks.iter().any(|sink| sink.is_affected_by(change)))
+}
+
+/// The applications that need repairs of their own. `has_sink` is the result of [`is_repaired_with`].
 pub(crate) fn logs(pipeline: &Pipeline, repairs: &LogRepairs, record: &TableRecord, has_sink: bool) -> Vec<CopyFacts> {
     let mut logs = Vec::new();
     for application in pipeline.applications.iter().filter(|one| one.tables.contains(&record.topic)) {

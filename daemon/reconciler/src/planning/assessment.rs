@@ -68,10 +68,10 @@ impl TableFacts {
 
     /// Whether the repair of a plain copy waits for the next listing of consumer groups.
     pub(crate) fn waits_for_readers(&self) -> bool {
-        let is_plain = !self.source.replaces_copies && !self.has_log();
+        let is_plain = !self.source.replaces_copies && (!self.has_log() || self.is_renamed_only_in_keyed());
 
         is_plain
-            && self.objection.as_ref().is_some_and(NeedsUser::is_about_readers)
+            && self.keyed_objection.as_ref().is_some_and(NeedsUser::is_about_readers)
             && self.keyed().any(|copy| self.differs(copy))
     }
 

@@ -29,14 +29,14 @@ pub(crate) fn attach<'a>(consumers: &Consumers<'_>, records: impl Iterator<Item 
 
 /// The condition of the rows that have to be sent, or `None` for all rows.
 fn condition(facts: &TableFacts) -> Option<String> {
-    let TableFacts { record, own, source, .. } = facts;
+    let TableFacts { own, source, .. } = facts;
 
     // The source's review settles nothing while a later change is open, even if a comparison has corrected every log.
     let corrected = if source.replaces_copies || facts.has_keyed_copy() { own.sent } else { facts.settled_in_logs() };
     let handled = corrected.max(own.settled).max(own.dismissed);
     let mut conditions = BTreeSet::new();
 
-    for change in record.open_changes(own).filter(|change| change.revision > handled) {
+    for change in facts.open().filter(|change| change.revision > handled || change.is_announced_rename) {
         // A mirror's repair corrects a sparse change, and a change log ignores a possible one.
         let needs_no_rows =
             if source.replaces_copies { change.is_sparse } else { change.certainty == Certainty::Possible };

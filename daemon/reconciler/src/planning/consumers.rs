@@ -152,16 +152,22 @@ impl<'a> Consumers<'a> {
         let rows = source.connector.rows;
 
         let mut copies: Vec<_> = self.reading(record).filter_map(|consumer| self.copy(consumer, record)).collect();
+        let own = self.pipeline.own_review(record);
         if let Some(repairs) = &self.repairs {
-            copies.extend(application::logs(self.pipeline, repairs, record, !copies.is_empty()));
+            let has_sink = application::is_repaired_with(&copies, record, &own);
+            copies.extend(application::logs(self.pipeline, repairs, record, has_sink));
         }
+
+        let has_log = copies.iter().any(|copy| copy.keeps_history);
+        let is_plain = !self.pipeline.is_mirror() && (!has_log || copies.iter().any(|copy| !copy.keeps_history));
+        let keyed_objection = if is_plain { self.objection_to_plain_repair(record) } else { None };
 
         let objection = if self.pipeline.is_mirror() {
             self.objection_in_mirror(record)
-        } else if copies.iter().any(|copy| copy.keeps_history) {
+        } else if has_log {
             self.objection_to_resend(record).or_else(|| self.has_earlier_gap(record).then_some(NeedsUser::Unconfirmed))
         } else {
-            self.objection_to_plain_repair(record)
+            keyed_objection.clone()
         };
 
         // A repair may be due before the source has stored its first scan that omits those rows (invariant 15).
@@ -176,9 +182,10 @@ impl<'a> Consumers<'a> {
                 resends_after_gap: rows.snapshots_after_gap && rows.truncates_before_snapshot,
                 gap: source.gap,
             },
-            own: self.pipeline.own_review(record),
+            own,
             copies,
             objection,
+            keyed_objection,
             keeps_removed_rows: self.keeps_removed_rows(record),
         }
     }
@@ -206,6 +213,7 @@ impl<'a> Consumers<'a> {
                 let gaps = self.open_gaps(sink, record);
                 Some(CopyFacts {
                     keeps_history: true,
+                    follows_renames: sink.follows_renames,
                     is_direct: self.pipeline.topics(record).iter().all(|topic| sink.subscription.contains(topic)),
                     has_gap: !gaps.is_empty(),
                     was_empty: gaps.iter().all(|id| sink.gaps.empty_starts.contains_key(*id)),
@@ -244,8 +252,8 @@ impl<'a> Consumers<'a> {
     pub(crate) fn objection_to_plain_repair(&self, record: &TableRecord) -> Option<NeedsUser> {
         let source = &self.pipeline.source.connector;
         let is_whole_table = record.has_key && !record.is_gone && !source.rows.skips_rows;
-        let is_keyed_everywhere = self.sinks(record).all(|sink| sink.role == Role::Keyed && sink.compares);
-        if source.is_mirror || !is_whole_table || !is_keyed_everywhere || self.pipeline.is_routed(record) {
+        let agrees = |sink: &Sink| (sink.role == Role::Keyed && sink.compares) || sink.accepts_refills();
+        if source.is_mirror || !is_whole_table || !self.sinks(record).all(agrees) || self.pipeline.is_routed(record) {
             return Some(NeedsUser::NotKeyed);
         }
 

@@ -24,6 +24,8 @@ pub struct TableFacts {
     pub copies: Vec<CopyFacts>,
     /// Why its consumers do not allow rows that no user has requested. Whatever is sent reaches all of them.
     pub objection: Option<NeedsUser>,
+    /// Why they do not allow the repair of a copy by key. It differs from `objection` only beside a change log.
+    pub keyed_objection: Option<NeedsUser>,
     /// Whether the source or a sink is configured to keep the rows that the table has lost.
     pub keeps_removed_rows: bool,
 }
@@ -56,6 +58,8 @@ pub struct CopyFacts {
     pub compares: bool,
     /// Whether it gives a new column's constant default to the rows that it has.
     pub fills_constants: bool,
+    /// Whether it binds columns by their announced numbers, so that a rename needs no rows.
+    pub follows_renames: bool,
     /// Whether it would write the table's rows now. Otherwise they might expire before it does.
     pub is_writing: bool,
     /// What its sink's health says about the table.
@@ -107,6 +111,11 @@ pub(super) fn spares_archive(change: &Change) -> bool {
 }
 
 impl CopyFacts {
+    /// Whether a change can make this copy wrong. Whatever reads a table's changes for one copy asks this first.
+    pub(crate) fn is_affected_by(&self, change: &Change) -> bool {
+        !(self.follows_renames && change.is_announced_rename)
+    }
+
     /// The last comparison since a `revision` that has decided nothing.
     pub(super) fn undecided_since(&self, revision: Revision) -> Option<&FailedAttempt> {
         FailedAttempt::since(self.review.undecided.as_ref(), revision)
@@ -147,14 +156,41 @@ impl TableFacts {
         !self.source.replaces_copies && self.has_log()
     }
 
-    /// The changes that are neither corrected in all copies nor dismissed.
+    /// The changes that are neither corrected in all copies nor dismissed. An announced rename is open only while a copy lacks it.
     pub(super) fn open(&self) -> impl Iterator<Item = &Change> {
-        self.record.open_changes(&self.own)
+        let is_lacked = |rename: &&Change| self.copies.iter().any(|copy| self.lacks_rename(copy, rename));
+        let renames = self.record.changes.iter().filter(|change| change.is_announced_rename).filter(is_lacked);
+
+        self.record.open_changes(&self.own).filter(|change| !change.is_announced_rename).chain(renames)
+    }
+
+    /// Whether a copy needs rows for an announced rename. The topic keeps the events with the former name, so the
+    /// settlement of a later change proves nothing about a sink that is added afterwards.
+    fn lacks_rename(&self, copy: &CopyFacts, rename: &Change) -> bool {
+        let resent = if copy.keeps_history { self.own.sent } else { self.own.sent.min(self.own.settled) };
+
+        copy.is_affected_by(rename) && rename.revision > copy.review.settled.max(self.own.dismissed).max(resent)
+    }
+
+    /// The revision of the table's last change that affects a copy, whether that is corrected or not.
+    pub(crate) fn last_change_in(&self, copy: &CopyFacts) -> Revision {
+        let (affecting, others): (Vec<_>, Vec<_>) =
+            self.record.changes.iter().partition(|change| copy.is_affected_by(change));
+
+        if last_revision(others.into_iter()) == Some(self.record.revision) {
+            return last_revision(affecting.into_iter()).unwrap_or(0);
+        }
+        self.record.revision
     }
 
     /// The reported changes since the source last sent all rows.
     pub(super) fn unsent(&self) -> impl Iterator<Item = &Change> {
         self.open().filter(|change| change.revision > self.own.sent && change.certainty != Certainty::Possible)
+    }
+
+    /// Those of the [unsent](Self::unsent) changes that affect a copy.
+    pub(super) fn unsent_for(&self, copy: &CopyFacts) -> impl Iterator<Item = &Change> {
+        self.unsent().filter(move |change| copy.is_affected_by(change))
     }
 
     /// The revision up to which a copy lacks no change. The rows that were sent again suffice only for a change log.
@@ -172,7 +208,12 @@ impl TableFacts {
         // A log ignores a mere possibility, and another read would be no more exact.
         let concerns_log =
             |change: &Change| change.certainty != Certainty::Possible && change.subject != ChangeSubject::InexactRead;
-        self.open().filter(move |change| change.revision > corrected && (!keeps_history || concerns_log(change)))
+        self.open().filter(move |change| {
+            if change.is_announced_rename {
+                return self.lacks_rename(copy, change);
+            }
+            change.revision > corrected && (!keeps_history || concerns_log(change))
+        })
     }
 
     /// The revision of the last change that a copy may lack.
@@ -275,7 +316,7 @@ impl TableFacts {
     /// The revision up to which a log has the table's current rows, because it was found equal or has got them again.
     pub(super) fn corrected_in(&self, log: &CopyFacts) -> Revision {
         // A verification of an archive ignores extra rows, so it proves nothing about their removal.
-        let unproven = self.unsent().filter(|change| self.record.has_archive && !spares_archive(change));
+        let unproven = self.unsent_for(log).filter(|change| self.record.has_archive && !spares_archive(change));
         let verified = unproven.map(|change| change.revision - 1).fold(log.review.settled, Revision::min);
 
         let resent = self.open().filter(|change| self.source.resends_after_gap && change.subject == ChangeSubject::Gap);
@@ -314,6 +355,15 @@ impl TableFacts {
     /// Whether a log may lack some of the table's current rows, and none are on their way for that.
     pub(crate) fn needs_rows(&self, log: &CopyFacts) -> bool {
         log.has_gap || self.last_missing(log).is_some()
+    }
+
+    /// Whether only copies by key need rows, for a rename that the change logs beside them have followed.
+    pub(crate) fn is_renamed_only_in_keyed(&self) -> bool {
+        let mut missing = self.keyed().flat_map(|copy| self.missing_from(copy));
+
+        missing.any(|change| change.is_announced_rename)
+            && !self.open().any(|change| change.removes_rows)
+            && !self.logs().any(|log| self.needs_rows(log))
     }
 
     /// Whether a log's readers keep the previous table until the worker ends its repair (invariant 23).

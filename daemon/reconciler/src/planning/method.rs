@@ -71,7 +71,7 @@ fn needed_by(facts: &TableFacts, log: &CopyFacts) -> LogRepair {
         return LogRepair::Resync;
     }
 
-    let changes = facts.unsent().filter(|change| change.revision > closed);
+    let changes = facts.unsent_for(log).filter(|change| change.revision > closed || change.is_announced_rename);
     changes.map(|change| change.log_repair.unwrap_or(LogRepair::Resync)).max().unwrap_or(LogRepair::Resync)
 }
 

@@ -126,8 +126,9 @@ fn check_table(facts: &TableFacts, trigger: Trigger) -> Result<(), NeedsUser> {
         return Err(NeedsUser::Stopped);
     }
 
-    // A mirror's consumers expect its rows after a change. `check_keyed_copy` asks those of a plain copy.
-    let needs_consent = trigger == Trigger::Audit || (trigger == Trigger::Change && facts.feeds_log());
+    // A mirror's consumers expect its rows after a change. `check_keyed_copy` asks those of a copy by key.
+    let is_for_logs = facts.feeds_log() && !facts.is_renamed_only_in_keyed();
+    let needs_consent = trigger == Trigger::Audit || (trigger == Trigger::Change && is_for_logs);
     if needs_consent && let Some(objection) = &facts.objection {
         return Err(objection.clone());
     }
@@ -200,7 +201,7 @@ fn check_keyed_copy(facts: &TableFacts, copy: &CopyFacts) -> Result<(), NeedsUse
     if !facts.differs(copy) || !is_explained || !is_safe {
         return Err(NeedsUser::Unexplained);
     }
-    if let Some(objection) = &facts.objection {
+    if let Some(objection) = &facts.keyed_objection {
         return Err(objection.clone());
     }
     if facts.keeps_removed_rows && facts.missing_from(copy).any(|change| change.removes_rows) {

@@ -35,7 +35,8 @@ fn has_ended(facts: &TableFacts, may_have_unknown_log: bool) -> bool {
         return facts.own.dismissed >= facts.record.revision;
     }
 
-    let lacks_change = |log: &CopyFacts| facts.last_missing(log).is_some();
+    // No table is withheld for an announced rename.
+    let lacks_change = |log: &CopyFacts| facts.missing_from(log).any(|change| !change.is_announced_rename);
     let sinks = facts.logs().filter(|log| log.application.is_none());
     let (outdated, corrected): (Vec<_>, Vec<_>) = sinks.partition(|log| lacks_change(log));
 

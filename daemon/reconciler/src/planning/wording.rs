@@ -313,7 +313,7 @@ impl Wording<'_> {
             }
 
             report.outdates_other_copy |= is_outdated;
-            if last_revision(facts.unsent()) > Some(facts.corrected_in(log)) {
+            if last_revision(facts.unsent_for(log)) > Some(facts.corrected_in(log)) {
                 report.remarks.push(match &log.application {
                     Some(application) => format!("application {application} has its earlier rows"),
                     None => format!("the data of sink {} may be out of date", log.name),

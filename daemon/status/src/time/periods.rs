@@ -89,7 +89,9 @@ pub struct Sighting<'a> {
 impl Sighting<'_> {
     /// Changes with each repair, even with one that fits between two sightings.
     fn repairs(&self) -> (Revision, u32) {
-        let damage = self.record.changes.iter().filter(|change| change.certainty >= Certainty::Likely);
+        // Every sink that has views follows an announced rename.
+        let changes = self.record.changes.iter().filter(|change| !change.is_announced_rename);
+        let damage = changes.filter(|change| change.certainty >= Certainty::Likely);
         (damage.map(|change| change.revision).max().unwrap_or(0), self.record.resyncs)
     }
 }

@@ -5,6 +5,7 @@
 mod endpoint_fault;
 mod failure;
 mod marking;
+mod renames;
 mod skips;
 mod stops;
 mod stored_offsets;
@@ -14,6 +15,7 @@ mod topics;
 pub use endpoint_fault::EndpointFault;
 pub use failure::{FailureClass, TableFailure, TableId};
 pub use marking::{Marking, ReadMarking};
+pub use renames::FollowsRenames;
 pub use skips::{FindSkippedChange, HasOpenGap, ReadSettledTime};
 pub use stops::{CheckTable, ReportStops, Retry, StopReporter, StoppedTable};
 pub use stored_offsets::{AlterOffsetsStep, FindReplayStart};

@@ -96,7 +96,8 @@ impl Rows {
         reasons.extend(is_reading.then_some(Reason::Snapshot));
 
         // A change log ignores a mere possibility, such as the rewrite of `VACUUM FULL`.
-        let reported = || facts.record.changes.iter().filter(|change| change.certainty >= Certainty::Likely);
+        let affecting = || facts.record.changes.iter().filter(|change| log.is_affected_by(change));
+        let reported = || affecting().filter(|change| change.certainty >= Certainty::Likely);
         let new_column = |change: &Change| Some((change.revision, change.unfilled_column()?.to_owned()));
         let new_columns: Vec<_> = reported().filter_map(new_column).collect();
 

@@ -72,7 +72,8 @@ impl<'a, 'p> DifferingCopy<'a, 'p> {
         let equal = self.audit.equal.map_or(0, |(_, revision)| revision);
 
         let corrected = own.settled.max(own.sent).max(review.settled).max(equal);
-        let mut changes = self.record.changes.iter().filter(|change| change.certainty != Certainty::Notice);
+        let affecting = self.record.changes.iter().filter(|it| !(it.is_announced_rename && self.sink.follows_renames));
+        let mut changes = affecting.filter(|change| change.certainty != Certainty::Notice);
         changes.any(|change| change.revision > corrected && change.revision <= own.dismissed)
     }
 

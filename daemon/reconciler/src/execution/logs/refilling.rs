@@ -31,7 +31,13 @@ pub(crate) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], tru
     let mut by_sink = BTreeMap::<&str, BTreeMap<_, _>>::new();
     for record in records.iter().filter(|record| consumers.why_ineffective(record).is_none()) {
         let topic = pipeline.own_topic(record);
-        for sink in consumers.logs(record) {
+        let facts = consumers.facts(record);
+
+        // Rows that another sink needs, as after a rename, only repeat what such a log has.
+        let is_spared = |sink: &str| {
+            !truncates && facts.logs().any(|log| log.name == sink && log.follows_renames && !facts.needs_rows(log))
+        };
+        for sink in consumers.logs(record).filter(|sink| !is_spared(sink.name())) {
             let table = RefilledTable { topic: topic.clone(), revision: record.revision };
             by_sink.entry(sink.name()).or_default().insert(record.table.clone(), table);
         }
