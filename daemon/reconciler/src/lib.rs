@@ -70,7 +70,7 @@ pub use execution::{
     ReceiptRead, Reconciler, Rejection, Response, ResyncRequest, ResyncSink, ResyncTable, RunPhase, RunReport,
     Schedule, StoppedRepair,
 };
-pub use pipeline::{Application, Connector, Halt, Pipeline, Role, Sink, SinkGaps, Source, Subscription};
+pub use pipeline::{Application, Connector, Halt, Pipeline, Role, Router, Sink, SinkGaps, Source, Subscription};
 pub use planning::{
     Assessment, ChangedTable, Check, CopyFacts, Deletes, NeedsUser, Obstacle, Readers, SourceFacts, Step, TableFacts,
     TruncationReason, forecast, outdated_copies, outdated_copy_report, repair_with_limit,

@@ -51,6 +51,15 @@ def compared(pipe):
     return {name for event in events if event["kind"] == "verification" for name in event["text"].split(": ")[1].split(", ")}
 
 
+def problems(pipe, name, kind):
+    found = [problem["diagnostic"] for problem in health(pipe, name)["problems"]]
+    return [problem for problem in found if problem["kind"]["name"] == kind]
+
+
+def stopped(pipe):
+    return {problem["topic"].removeprefix("shop.public.") for problem in problems(pipe, "sink", "table_stopped")}
+
+
 def commit_as_application(pipe, table):
     reader = Consumer({"bootstrap.servers": pipe.node.bootstrap, "group.id": "billing"})
     reader.commit(offsets=[TopicPartition(f"shop.public.{table}", 0, 1)], asynchronous=False)
@@ -79,6 +88,8 @@ def test_migrations_are_followed_or_reported_across_a_crash_until_they_are_resyn
 
     followed = {
         "stamped": ("ALTER TABLE stamped ADD at timestamptz NOT NULL DEFAULT now(); INSERT INTO stamped VALUES (9)", "id, at"),
+        "retitled": ("ALTER TABLE retitled RENAME a TO b", "id, b"),
+        "converted": ("ALTER TABLE converted ALTER n TYPE int USING n * 100", "id, n"),
         "trimmed": ("UPDATE trimmed SET n = 0; TRUNCATE trimmed; INSERT INTO trimmed VALUES (9)", "id"),
         "truncated": ("TRUNCATE truncated; INSERT INTO truncated VALUES (9)", "id")}
     migrations = {
@@ -91,7 +102,8 @@ def test_migrations_are_followed_or_reported_across_a_crash_until_they_are_resyn
     pipe.capture(**FAST)
     pipe.copy(**SINK)
     wait_for_copies(pipe, *followed, *migrations)
-    commit_as_application(pipe, "emptied")
+    for table in ("emptied", "renamed", "scaled"):
+        commit_as_application(pipe, table)
     expire_first_record(pipe, "trimmed")
     expire_first_record(pipe, "expired")
     pipe.rest.put("/connectors/source/stop")
@@ -103,8 +115,11 @@ def test_migrations_are_followed_or_reported_across_a_crash_until_they_are_resyn
     levada.wait_for(lambda: set(reports(pipe)) == set(migrations), 90, lambda: f"their reports end: {reports(pipe)}")
     levada.wait_for(lambda: outdated(pipe) == set(migrations), 90, lambda: f"all are reported: {reports(pipe)}")
     assert pipe.target("SELECT id FROM expired ORDER BY id").split() == ["1", "9"], "only a row without a record stays"
+    levada.wait_for(lambda: stopped(pipe) == {"renamed", "scaled"}, 60, lambda: f"the wrong copies stop: {health(pipe, 'sink')}")
     pipe.node.kill9()
+    pipe.source("INSERT INTO scaled VALUES (9, 'x', 900); INSERT INTO converted VALUES (9, 'x', 900)")
     pipe.node.start()
+    levada.wait_for(lambda: is_equal("converted"), 60, "the other tables flow")
     levada.wait_for(lambda: outdated(pipe) == set(migrations) and health(pipe)["health"] == "DEGRADED", 60, lambda: f"they last: {health(pipe)}")
     why = pipe.cli("why", "--all").stdout
     assert "column a was renamed to b; the copy in sink sink is out of date" in why
@@ -113,6 +128,8 @@ def test_migrations_are_followed_or_reported_across_a_crash_until_they_are_resyn
     levada.wait_for(lambda: any("its copy of public.renamed is out of date" in cause for cause in health(pipe, "sink")["causes"]),
                     60, lambda: health(pipe, "sink"))
     levada.wait_for(lambda: health(pipe, "sink")["health"] == "DEGRADED", 60, "the sink reports its copies")
+    assert stopped(pipe) == {"renamed", "scaled"}
+    assert pipe.target("SELECT count(*) FROM scaled") == "5"
     assert "captures no table nothing" in resync(pipe, 2, "nothing")
     assert "1 extra" not in resync(pipe, 0, "renamed")
     assert "5 extra; it would delete 5 of 6 rows" in resync(pipe, 4, "emptied", "--max-deletes", "2")
@@ -132,11 +149,63 @@ def test_a_sink_on_another_worker_reports_its_outdated_copy(server, cluster, uni
     pipe.copy(**SINK)
     wait_for_copies(pipe, "renamed")
     assert len({pipe.rest.get(f"/connectors/{name}/status").body["tasks"][0]["worker_id"] for name in ("source", "sink")}) == 2
+    commit_as_application(pipe, "renamed")
     pipe.source("ALTER TABLE renamed RENAME a TO b")
-    levada.wait_for(lambda: health(pipe, "sink")["health"] == "DEGRADED", 90, "the sink reports its copy")
+    levada.wait_for(lambda: stopped(pipe) == {"renamed"}, 90, "the sink stops its copy")
     assert "`levada resync source public.renamed`" in health(pipe, "sink")["causes"][0]
     resync(pipe, 0)
     levada.wait_for(lambda: health(pipe, "sink")["health"] == "HEALTHY", 60, "the report ends")
+
+
+@pytest.mark.slow
+def test_only_a_wrong_copy_stops_and_each_remedy_resumes_it(pipe):
+    tables = ("repaired", "dismissed", "followed", "widened")
+    create(pipe, *tables)
+    pipe.capture(**FAST)
+    pipe.copy(**SINK)
+    wait_for_copies(pipe, *tables)
+    for table in tables:
+        commit_as_application(pipe, table)
+
+    pipe.target("ALTER TABLE followed RENAME a TO b")
+    pipe.source("""ALTER TABLE repaired RENAME a TO b; ALTER TABLE dismissed ALTER n TYPE bigint USING n * 100;
+                   ALTER TABLE followed RENAME a TO b; ALTER TABLE widened ALTER n TYPE bigint""")
+    wrong = {"repaired", "dismissed"}
+    levada.wait_for(lambda: stopped(pipe) == wrong == set(reports(pipe)), 120, lambda: f"{reports(pipe)} {health(pipe, 'sink')}")
+
+    pipe.source("".join(f"INSERT INTO {table} VALUES (9);" for table in tables))
+    wait_for_copies(pipe, "followed", "widened")
+    assert [pipe.target(f"SELECT count(*) FROM {table}") for table in wrong] == ["5", "5"]
+
+    resync(pipe, 0, "dismissed", "--dismiss")
+    wait_for_copies(pipe, "dismissed")
+
+    done = pipe.cli("repair", "source", "--yes")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert pipe.target("SELECT id, b FROM repaired ORDER BY id") == pipe.source("SELECT id, b FROM repaired ORDER BY id")
+    assert not stopped(pipe)
+
+
+@pytest.mark.slow
+def test_a_starved_group_is_reported_until_it_reads_the_new_topic_or_is_deleted(pipe):
+    def starved():
+        return sorted(problem["message"].split()[-1] for problem in problems(pipe, "source", "starved_consumer"))
+
+    create(pipe, "a", "b")
+    pipe.capture(**FAST)
+    pipe.copy(**SINK)
+    wait_for_copies(pipe, "a", "b")
+    commit_as_application(pipe, "a")
+    commit_as_application(pipe, "b")
+
+    pipe.source("ALTER TABLE a RENAME TO c; ALTER TABLE b RENAME TO d; INSERT INTO c VALUES (9); INSERT INTO d VALUES (9)")
+    levada.wait_for(lambda: starved() == ["shop.public.c", "shop.public.d"], 90, lambda: health(pipe))
+
+    commit_as_application(pipe, "c")
+    levada.wait_for(lambda: starved() == ["shop.public.d"], 60, lambda: health(pipe))
+
+    assert pipe.cli("groups", "delete", "billing").returncode == 0
+    levada.wait_for(lambda: not starved(), 60, lambda: health(pipe))
 
 
 def test_maintenance_is_never_reported_and_only_a_rewrite_is_read(pipe):
@@ -148,13 +217,14 @@ def test_maintenance_is_never_reported_and_only_a_rewrite_is_read(pipe):
     pipe.source("VACUUM FULL vacuumed")
     levada.wait_for(lambda: compared(pipe), 60, "the rewritten table is compared")
     # Comparisons run in turn, so this one ends after the other.
-    pipe.source("ALTER TABLE marker ALTER n TYPE int USING -n")
+    pipe.target("UPDATE marker SET n = -n")
+    pipe.source("VACUUM FULL marker")
 
     def is_marker_reported():
         assert set(reports(pipe)) <= {"marker"}
         return outdated(pipe)
 
-    levada.wait_for(is_marker_reported, 90, "a rewrite that changes rows is reported")
+    levada.wait_for(is_marker_reported, 90, "a copy that differs after a rewrite is reported, and not stopped")
     assert compared(pipe) == {"public.vacuumed", "public.marker"}
     pipe.verify(0, "--repair")
     levada.wait_for(lambda: health(pipe)["health"] == "HEALTHY" and not reports(pipe), 60, "an equal verification closes the report")
@@ -182,6 +252,11 @@ def test_without_a_keyed_sink_changes_are_findings_and_other_consumers_are_named
     pipe.source("ALTER TABLE keyless RENAME v TO w")
     levada.wait_for(lambda: "keyless" in reports(pipe), 60, "a later change is reported")
     assert set(reports(pipe)) == {"keyless"}, "closed reports stay closed"
+
+    pipe.source("ALTER TABLE renamed RENAME TO moved; INSERT INTO moved VALUES (9)")
+    [starved] = levada.wait_for(lambda: problems(pipe, "source", "starved_consumer"), 60, lambda: health(pipe))
+    assert "group billing reads topic shop.public.renamed" in starved["message"]
+    assert "writes topic shop.public.moved" in pipe.cli("why").stdout
 
 
 def test_an_oversized_row_is_located_and_the_snapshot_that_it_interrupts_is_reported(server, daemons, unique):

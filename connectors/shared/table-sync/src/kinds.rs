@@ -68,6 +68,11 @@ levada_connector_api::declare_kinds! {
     /// names, and request the snapshot again.
     pub(crate) SNAPSHOT_SKIPPED = "snapshot_skipped", None, WithCondition;
 
+    /// A consumer group waits in a topic for a table that [writes another topic](table-changes.md#consumers-of-a-renamed-table), as after
+    /// a rename. The report names the group and the topic to read. It ends when the group commits an offset there, or is deleted.
+    /// It is only a note if the group's topic has the rows of another table; dismiss it if the group means that table.
+    pub STARVED_CONSUMER = "starved_consumer", None, WithCondition, notable;
+
     /// Rows [changed without row events](table-changes.md#what-is-reported), as in a migration, so a copy or the files
     /// are out of date. It is only a note if no copy is known to be affected. Where the worker may not
     /// [repair it](table-changes.md#repairs-of-other-keyed-copies), it ends with `levada resync`, with that command's

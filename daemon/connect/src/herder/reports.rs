@@ -17,6 +17,7 @@ use crate::{
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, TaskSignal};
 use levada_env::{Clock, RealClock};
+use levada_status::repairs::StoppedCopy;
 use levada_table_sync::{
     ReportUnfilled, Review,
     consistency::{
@@ -179,6 +180,19 @@ impl TableKnowledge for TaskReports {
 
     fn review(&self, task: &TaskId, name: &str) -> Review {
         self.statuses.status_records.reviews.get(&task.connector, &task.connector, name)
+    }
+
+    fn stopped_copies(&self, task: &TaskId) -> BTreeMap<String, (String, StoppedCopy)> {
+        let mut stopped = BTreeMap::new();
+        for (source, mut by_sink) in self.statuses.status_records.stopped_copies.all() {
+            let own = by_sink.remove(&*task.connector).unwrap_or_default();
+            stopped.extend(own.into_iter().map(|(topic, copy)| (topic, (source.clone(), copy))));
+        }
+        stopped
+    }
+
+    fn stopped_copies_version(&self) -> u64 {
+        self.statuses.status_records.stopped_copies.version()
     }
 
     fn has_older_workers(&self) -> bool {

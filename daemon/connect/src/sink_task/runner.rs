@@ -199,6 +199,7 @@ impl Runner {
         while !self.shared.stopping()
             && self.paused == (self.shared.target() == TargetState::Paused)
             && !self.context.has_changes()
+            && !self.lacks_stopped_copies()
         {
             match self.consumer.poll(IDLE_POLL).await {
                 Ok(ConsumerEvent::Idle) => self.note_lag(),
@@ -227,6 +228,7 @@ impl Runner {
             self.follow_target()?;
             self.apply_requests()?;
             self.resume_released_partitions();
+            self.follow_stopped_copies();
             let event = self.poll()?;
             let settled = matches!(event, ConsumerEvent::Idle) && self.waiting.is_empty() && !self.task.is_pending();
             if !matches!(event, ConsumerEvent::Records(_)) {

@@ -2,33 +2,85 @@
 //!
 //! [`levada_table_sync::target::stops`] has the rules. The runner withholds the records of a change log's table from its
 //! stop on, and reopens it at its committed offset for an attempt (invariant 7).
+//!
+//! The reconciler stops the whole topic of a copy that a migration has left wrong. That stop gets no attempts, and the task
+//! continues with its next record once the reconciler has withdrawn it.
 
 use crate::task::{Stage, TaskFailure, TraceKinds};
 use levada_bus::PartitionRecords;
 use levada_connector_api::{ConnectorError, Diagnostic, ErrorKind, Fix, Remedy, Result, TopicPartition};
 use levada_env::Instant;
+use levada_status::repairs::StoppedCopy;
 use levada_table_format::calls::{EndpointFault, FailureClass, ReportStops, Retry, TableFailure, TableId};
-use levada_table_sync::target::stops::StopSchedule;
-use std::collections::HashSet;
+use levada_table_sync::{resync_remedy, target::stops::StopSchedule};
+use std::collections::{BTreeMap, HashSet};
 
 /// The stopped tables of one task.
 pub(super) struct Stops {
     sink: String,
-    /// The partitions whose records the runner withholds.
+    /// The partitions whose records the runner withholds, and the topics of the reconciler's stopped copies.
     withheld: StopSchedule,
     /// The tables that the task attempts itself when they are due.
     of_task: StopSchedule,
+    /// The version of the stopped copies that it has followed since the last rebalance.
+    copies_version: Option<u64>,
 }
 
 impl Stops {
     pub(super) fn new(sink: &str) -> Self {
-        Self { sink: sink.to_owned(), withheld: StopSchedule::default(), of_task: StopSchedule::default() }
+        Self {
+            sink: sink.to_owned(),
+            withheld: StopSchedule::default(),
+            of_task: StopSchedule::default(),
+            copies_version: None,
+        }
     }
 
     /// Each new table causes a rebalance, which must not hide the stops of the others.
     pub(super) fn assigned(&mut self, owned: &[TopicPartition]) {
         let kept: HashSet<_> = if self.has_withheld() { owned.iter().collect() } else { HashSet::new() };
-        self.withheld.retain(owned.len(), |table| partition_of(table).is_some_and(|own| kept.contains(own)));
+        self.withheld.retain(owned.len(), |table| partition_of(table).is_none_or(|own| kept.contains(own)));
+        self.copies_version = None;
+    }
+
+    /// Whether it has yet to follow the stopped copies of this version.
+    pub(super) fn lacks_copies(&self, version: u64) -> bool {
+        self.copies_version != Some(version)
+    }
+
+    /// Follows the sink's stopped `copies`, each with its topic and its source. Returns the `owned` partitions that resume.
+    pub(super) fn follow_copies(
+        &mut self,
+        version: u64,
+        mut copies: BTreeMap<String, (String, StoppedCopy)>,
+        owned: &[TopicPartition],
+        now: Instant,
+    ) -> Vec<TopicPartition> {
+        self.copies_version = Some(version);
+        copies.retain(|topic, _| owned.iter().any(|partition| *partition.topic == **topic));
+        if copies.is_empty() && !self.has_stopped_copy() {
+            return Vec::new();
+        }
+
+        let resumes =
+            |partition: &&TopicPartition| self.is_copy_stopped(partition) && !copies.contains_key(&*partition.topic);
+        let resumed = owned.iter().filter(resumes).cloned().collect();
+
+        self.withheld
+            .retain(owned.len(), |table| !matches!(table, TableId::Topic(topic) if !copies.contains_key(topic)));
+        for (topic, (source, copy)) in copies {
+            self.withheld.fail(TableId::Topic(topic), wrong_copy(&source, &copy), now.into_std());
+        }
+        resumed
+    }
+
+    /// Whether the reconciler has stopped the copy that a partition feeds.
+    pub(super) fn is_copy_stopped(&self, partition: &TopicPartition) -> bool {
+        self.has_stopped_copy() && self.withheld.waiting(&TableId::Topic(partition.topic.to_string())).is_some()
+    }
+
+    fn has_stopped_copy(&self) -> bool {
+        self.withheld.tables().any(|table| matches!(table, TableId::Topic(_)))
     }
 
     /// Serves the task's list of the tables that it has set aside.
@@ -102,16 +154,16 @@ impl Stops {
     }
 
     pub(super) fn has_withheld(&self) -> bool {
-        self.withheld().next().is_some()
+        self.withheld.tables().next().is_some()
     }
 
     pub(super) fn withheld(&self) -> impl Iterator<Item = &TopicPartition> {
         self.withheld.tables().filter_map(partition_of)
     }
 
-    /// Whether the runner has attempts to make, so that it must not sleep.
+    /// Whether the runner has attempts to make or waits for the reconciler, so that it must not sleep.
     pub(super) fn has_retries(&self) -> bool {
-        self.withheld.has_retries()
+        self.withheld.has_retries() || self.has_stopped_copy()
     }
 
     /// Begins the attempts that are due for the partitions which `can_reopen`, and returns those.
@@ -142,6 +194,21 @@ impl Stops {
         let changes = [self.withheld.take_has_new_reports(), self.of_task.take_has_new_reports()];
         changes.contains(&true).then(|| [self.withheld.reports(), self.of_task.reports()].concat())
     }
+}
+
+fn wrong_copy(source: &str, copy: &StoppedCopy) -> TableFailure {
+    let table = copy.table.as_str();
+    let message = format!(
+        "a migration has renamed or converted a column of {table}, and new rows would not fit those of the copy; its \
+         records wait in the topic"
+    );
+
+    let resync = "If the key or a type has changed, alter the target first. To correct the copy, run";
+    let remedies = vec![
+        resync_remedy(resync, Some(source), table, copy.max_deletes),
+        Remedy::levada("To continue with the copy as it is, run", "resync", &[source, table], &["--dismiss"]),
+    ];
+    TableFailure { remedies, ..TableFailure::new(FailureClass::Record, message) }
 }
 
 /// `None` for an error of the whole task. The worker restarts a task after a transient error.
@@ -220,6 +287,31 @@ mod tests {
 
         assert_eq!(stops.take_reports().unwrap()[0].message, "the table of topic a has stopped at offset 7: locked");
         assert_eq!(stops.withheld_from(&table("a")), None);
+    }
+
+    #[test]
+    fn a_wrong_copy_stays_stopped_through_a_rebalance_until_the_reconciler_withdraws_it() {
+        let copy = StoppedCopy { table: "public.a".to_owned(), max_deletes: None };
+        let copies = ["a", "of-another-task"].map(|topic| (topic.to_owned(), ("shop".to_owned(), copy.clone())));
+        let owned = [table("a"), table("b")];
+
+        let mut stops = two_tables();
+        assert_eq!(stops.follow_copies(1, copies.into(), &owned, Instant::now()), []);
+        assert_eq!(owned.each_ref().map(|partition| stops.is_copy_stopped(partition)), [true, false]);
+        assert!(!stops.lacks_copies(1));
+
+        let reports = stops.take_reports().unwrap();
+        assert_eq!(reports.len(), 1);
+        assert_eq!(reports[0].severity, Severity::Degraded);
+        assert_eq!(reports[0].remedies[0].action.to_string(), "levada resync shop public.a");
+
+        stops.assigned(&owned);
+        assert!(stops.is_copy_stopped(&table("a")));
+        assert!(stops.lacks_copies(1));
+
+        assert_eq!(stops.follow_copies(2, BTreeMap::new(), &owned, Instant::now()), [table("a")]);
+        assert_eq!(stops.take_reports(), Some(Vec::new()));
+        assert!(!stops.has_retries());
     }
 
     #[test]

@@ -19,7 +19,7 @@ use levada_bus::WriteRecord;
 use levada_connector_api::{Config, Diagnostic, TaskState};
 use levada_status::{
     audit::Audits,
-    repairs::{LogRepairs, OutdatedCopy},
+    repairs::{LogRepairs, OutdatedCopy, StoppedCopies},
     time::{CompletePeriods, CompleteTimes},
 };
 use levada_table_sync::{
@@ -310,6 +310,10 @@ declare_status_records! {
     pub dismissals: Vec<String> = "levada-dismissals-", Connector;
     /// The copies of a source's tables that are out of date, by sink.
     pub outdated: BTreeMap<String, Vec<OutdatedCopy>> = "levada-outdated-", Connector;
+    /// Those of them that their sinks have to stop.
+    pub stopped_copies: StoppedCopies = "levada-stopped-copies-", Connector;
+    /// The reports on the consumer groups that wait in a wrong topic of a source.
+    pub starved_consumers: Vec<Diagnostic> = "levada-starved-consumers-", Connector;
     /// What the health of a source's change logs says about its tables, by sink.
     pub log_reports: BTreeMap<String, Vec<Diagnostic>> = "levada-log-reports-", Connector;
     /// The state of the repairs of each source's change logs.

@@ -4,8 +4,12 @@ use super::status::TaskId;
 use crate::{cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TaskSignal};
+use levada_status::repairs::StoppedCopy;
 use levada_table_sync::{ReportUnfilled, Review, consistency::OtherMoments};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// What distinguishes the signals of a recreated topic from those of a restored one. Both have a new id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +31,16 @@ pub trait TableKnowledge: Send + Sync {
     /// The topics of a sink's open gaps. An empty name stands for all topics.
     fn open_gaps(&self, _task: &TaskId) -> Vec<String> {
         Vec::new()
+    }
+
+    /// The copies that a sink has to stop, by topic, each with the name of its source.
+    fn stopped_copies(&self, _task: &TaskId) -> BTreeMap<String, (String, StoppedCopy)> {
+        BTreeMap::new()
+    }
+
+    /// A number that changes with those copies. Read it before them.
+    fn stopped_copies_version(&self) -> u64 {
+        0
     }
 
     /// Whether the group has a worker that lacks some of this release's formats.

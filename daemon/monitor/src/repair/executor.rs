@@ -7,11 +7,11 @@ use crate::{
 };
 use levada_bus::BoxFuture;
 use levada_connect::{herder::HerderError, store::TaskRequest};
-use levada_connector_api::SourcePartition;
+use levada_connector_api::{Diagnostic, SourcePartition};
 use levada_converters::BuiltinRegistry;
 use levada_env::time::{self, Duration};
 use levada_reconciler::{Command, Publication, Readers, ReceiptRead, Response, RunReport};
-use levada_status::repairs::{CompareRequest, Receipt, Ticket};
+use levada_status::repairs::{CompareRequest, Receipt, StoppedCopies, Ticket};
 use levada_verify::{Control, State};
 use parking_lot::Mutex;
 use std::{
@@ -97,6 +97,8 @@ impl Executor {
 
             match command {
                 Command::Publish(publication) => self.publish(source, publication).await,
+                Command::StopCopies(stopped) => self.stop_copies(source, stopped).await,
+                Command::ReportStarvation(reports) => self.report_starvation(source, reports).await,
                 Command::ShowRun(report) => self.show_run(source, report),
                 Command::Announce { connector, kind, text } => {
                     tracing::info!(connector, "{text}");
@@ -161,6 +163,16 @@ impl Executor {
         if let Some(outdated) = outdated {
             status_records.share(&status_records.outdated, source, (!outdated.is_empty()).then_some(outdated)).await;
         }
+    }
+
+    async fn stop_copies(&self, source: &str, stopped: StoppedCopies) {
+        let status_records = &self.host.view().status_records;
+        status_records.share(&status_records.stopped_copies, source, (!stopped.is_empty()).then_some(stopped)).await;
+    }
+
+    async fn report_starvation(&self, source: &str, reports: Vec<Diagnostic>) {
+        let status_records = &self.host.view().status_records;
+        status_records.share(&status_records.starved_consumers, source, (!reports.is_empty()).then_some(reports)).await;
     }
 
     fn show_run(&self, source: &str, report: RunReport) {

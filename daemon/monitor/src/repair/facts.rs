@@ -4,12 +4,12 @@ use super::{applications, host::RepairHost};
 use crate::{
     facts::{Configuration, ConnectorFacts, RunState},
     monitor::INTERVAL_KEY,
-    pipeline::Profile,
+    pipeline::{Chain, Profile},
 };
 use levada_connect::{guesses, herder::HerderError, preset, sink_task::SinkTaskOptions};
 use levada_connector_api::{Config, cluster::ACCEPT_KEY};
 use levada_env::{Clock, RealClock};
-use levada_reconciler::{Connector, Halt, Pipeline, Role, Sink, Source, Subscription};
+use levada_reconciler::{Connector, Halt, Pipeline, Role, Router, Sink, Source, Subscription};
 use levada_status::{audit::Budget, keys::AUTOMATIC_RESYNC_KEY, repairs::Positions};
 use levada_table_sync::{ServerRun, StreamGap, TableRecord};
 use std::{
@@ -55,7 +55,7 @@ impl Sinks {
         let repairs = host.log_repairs(name);
 
         let profile = host.profile(name).await;
-        let source = source(host, name, profile.as_deref());
+        let source = source(host, name, profile.as_ref());
 
         for (sink, config, positions) in std::mem::take(&mut self.listed) {
             self.described.push(describe_sink(host, &sink, config, positions).await);
@@ -128,7 +128,10 @@ pub(super) async fn joining(host: &RepairHost, source: &str, profile: &Profile) 
     }
 }
 
-fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
+fn source(host: &RepairHost, name: &str, profile: Option<&Arc<Profile>>) -> Source {
+    let routed = profile.cloned();
+    let profile = profile.map(Arc::as_ref);
+
     let config = host.view().effective_config(name).unwrap_or_default();
     let prefix = host.monitor.profiles.cdc_prefix(name).filter(|prefix| !host.has_placeholder(prefix));
     let delimiter = profile.and_then(|profile| profile.declaration.topic_delimiter.clone());
@@ -136,8 +139,15 @@ fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
     let progress = host.progress(name).map(|(_, progress)| progress);
     let has_needs = profile.is_some_and(|profile| !profile.declaration.change_log_needs.is_empty());
 
+    let status_records = &host.view().status_records;
+    let remains = status_records.remains.matching(|remains| remains.group.is_some());
+
     Source {
         prefix,
+        router: Router::new(move |topic| routed.as_ref().and_then(|profile| Chain::of(profile).route(topic))),
+        stopped_copies: status_records.stopped_copies.get(name).unwrap_or_default(),
+        starved_consumers: status_records.starved_consumers.get(name).unwrap_or_default(),
+        former_groups: remains.into_values().filter_map(|remains| remains.group).collect(),
         has_changes_preset: profile.is_some_and(|profile| profile.has_preset(preset::PresetKind::Changes)),
         topic_delimiter: delimiter.filter(|delimiter| !host.has_placeholder(delimiter)),
         has_transforms: !levada_transforms::aliases(&config, "transforms").is_empty(),

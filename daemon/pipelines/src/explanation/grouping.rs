@@ -103,6 +103,16 @@ fn follows_from_source(symptom: &Report<'_>, problem_kind: &Report<'_>) -> bool 
         return *table == problem_kind.diagnostic.table;
     }
 
+    // The worker has stopped a copy that the source reports as out of date.
+    if symptom.is_stop() && problem_kind.diagnostic.kind == TABLE_CHANGED {
+        let fix = remedies.first().and_then(|remedy| remedy.fix.as_ref());
+        let Some(Fix::Resync { source: Some(source), tables: ResyncTables::One(stopped), .. }) = fix else {
+            return false;
+        };
+
+        return source == problem_kind.connector.name && problem_kind.diagnostic.table.as_ref() == Some(stopped);
+    }
+
     // Two sources of one sink can have tables with the same name.
     let names_other_source = remedies.iter().any(
         |remedy| matches!(&remedy.fix, Some(Fix::Resync { source: Some(source), .. }) if source != problem_kind.connector.name),

@@ -15,7 +15,7 @@ use levada_table_sync::kinds::{NEEDS_RESYNC, NOT_CURRENT, TABLE_CHANGED};
 const HALT: &str = "halt";
 
 /// The kinds whose messages consist of names, positions and sizes. Any other may quote a row, or an error that does.
-const WITHOUT_VALUES: [&str; 27] = [
+const WITHOUT_VALUES: [&str; 28] = [
     "application_late",
     "application_stopped",
     AWAITING_RESUMPTION,
@@ -33,6 +33,7 @@ const WITHOUT_VALUES: [&str; 27] = [
     "standby_not_following",
     "standby_slot_at_risk",
     "standby_slot_unavailable",
+    "starved_consumer",
     "table_held",
     "table_incomplete",
     "table_not_served",

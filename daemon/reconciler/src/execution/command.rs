@@ -5,7 +5,7 @@ use crate::planning::{ChangedTable, NeedsUser, Readers};
 use levada_connector_api::Diagnostic;
 use levada_status::{
     audit::Audits,
-    repairs::{CompareRequest, Compared, LogRepairs, OutdatedCopy, Receipt, Ticket},
+    repairs::{CompareRequest, Compared, LogRepairs, OutdatedCopy, Receipt, StoppedCopies, Ticket},
 };
 use levada_table_sync::Review;
 use std::collections::BTreeMap;
@@ -15,6 +15,10 @@ use std::collections::BTreeMap;
 pub enum Command {
     /// Shows the reports of the source's tables.
     Publish(Publication),
+    /// Replaces the copies that their sinks have to stop.
+    StopCopies(StoppedCopies),
+    /// Replaces the source's reports on the consumer groups that wait in a wrong topic.
+    ReportStarvation(Vec<Diagnostic>),
     /// Shows the state of a resynchronization.
     ShowRun(RunReport),
     /// Logs a line, and adds it to a connector's events.

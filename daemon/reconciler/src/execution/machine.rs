@@ -5,6 +5,7 @@ use super::{
     command::{Command, Response},
     comparison::{Comparison, Scope},
     logs::{absence::Absences, announcements::AnnouncementRequests, end_markers, refilling::Refilling, resumption},
+    readers::ReaderWatch,
     rejection::{Interruption, MAX_RUNS, Rejection},
     request::{Plan, ResyncRequest},
     run::Run,
@@ -67,6 +68,7 @@ struct SourceState {
     absences: Absences,
     announcement_requests: AnnouncementRequests,
     listing: Listing,
+    readers: ReaderWatch,
     announced: News,
     doubt_signals: RepeatedSignals,
     repair_ends: RepeatedSignals,
@@ -145,6 +147,11 @@ impl Reconciler {
         survey.publish(&mut turn, &mut state.announced);
         self.schedule.observe(pipeline.name(), std::mem::take(&mut survey.steps));
         state.doubt_signals.send(&mut turn, signals::of_doubts(pipeline, std::mem::take(&mut survey.questions)));
+
+        let run = state.run.as_ref().map(|run| &run.report);
+        if self.is_automatic && state.readers.step(&mut turn, run, state.listing.received_at) {
+            state.listing.request(&mut turn);
+        }
 
         let is_requested = state.run.as_ref().is_some_and(|run| !run.report.is_automatic);
         self.follow_check(&mut turn, is_requested, &survey.tables);

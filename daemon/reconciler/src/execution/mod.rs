@@ -2,7 +2,7 @@
 //!
 //! Begin at `Reconciler::step` in `machine.rs`, which does this for one source:
 //!
-//! 1. `survey.rs` has each changed table planned, and publishes the reports.
+//! 1. `survey.rs` has each changed table planned, and publishes the reports. `readers.rs` stops the copies that stay wrong.
 //! 2. `schedule.rs` batches and paces the tables' steps.
 //! 3. `comparison.rs` follows a comparison or a repair by key, and `run.rs` the rows that the source sends again.
 //! 4. `logs` follows those rows until each change log has them.
@@ -17,6 +17,7 @@ mod command;
 mod comparison;
 mod logs;
 mod machine;
+mod readers;
 mod rejection;
 mod request;
 mod run;

@@ -2,4 +2,4 @@
 
 mod model;
 
-pub use model::{Application, Connector, Halt, Pipeline, Role, Sink, SinkGaps, Source, Subscription};
+pub use model::{Application, Connector, Halt, Pipeline, Role, Router, Sink, SinkGaps, Source, Subscription};

@@ -3,7 +3,7 @@
 use levada_connector_api::{Diagnostic, RowHandling, TableCondition};
 use levada_status::{
     audit::{Audits, Budget},
-    repairs::{LogRepairs, Positions},
+    repairs::{LogRepairs, Positions, StoppedCopies},
     reports::{Feed, Report, TableIndex},
     standing::Reason,
 };
@@ -108,6 +108,8 @@ pub struct Source {
     pub has_changes_preset: bool,
     /// Whether it has transforms, which may route rows to other topics.
     pub has_transforms: bool,
+    /// The topics to which those transforms route.
+    pub router: Router,
     /// Whether its stored offsets have been read, so that all its tables are known.
     pub is_loaded: bool,
     /// The reconciler's time before which its stored offsets have every table and every change, if it reports one.
@@ -126,6 +128,12 @@ pub struct Source {
     pub omits_changes: bool,
     /// The ids of its dismissed reports.
     pub dismissals: Vec<String>,
+    /// The copies of its tables that their sinks have been told to stop.
+    pub stopped_copies: StoppedCopies,
+    /// Its stored reports on the consumer groups that wait in a wrong topic.
+    pub starved_consumers: Vec<Diagnostic>,
+    /// The consumer groups that deleted sinks have left.
+    pub former_groups: BTreeSet<String>,
 }
 
 /// A sink, as one source sees it.
@@ -214,6 +222,23 @@ impl Subscription {
 
     pub(crate) fn contains(&self, topic: &str) -> bool {
         self.0.as_ref().is_some_and(|matches| matches(topic))
+    }
+}
+
+/// Gives the topic that all records of a topic have after a source's transforms. The default keeps each topic.
+#[derive(Clone, Default)]
+pub struct Router(Option<Arc<Route>>);
+
+type Route = dyn Fn(&str) -> Option<String> + Send + Sync;
+
+impl Router {
+    /// `route` returns `None` if the topic is not known.
+    pub fn new(route: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(route)))
+    }
+
+    pub(crate) fn route(&self, topic: &str) -> Option<String> {
+        self.0.as_ref().map_or_else(|| Some(topic.to_owned()), |route| route(topic))
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{
     changed_table::ChangedTable,
     diagnosis::{Condition, Diagnosis},
-    facts::{CopyFacts, Loss, TableFacts, last_revision},
+    facts::{CopyFacts, Loss, TableFacts, is_rename, last_revision},
     needs_user::NeedsUser,
     planner::{Trigger, plan},
     steps::{Step, Steps},
@@ -40,7 +40,7 @@ impl TableFacts {
     pub fn assess(&self) -> Assessment {
         let diagnosis = Diagnosis::of(self);
         let decision = plan(self, Trigger::Change);
-        let steps = Steps::of(self, &diagnosis, decision.as_ref().ok());
+        let steps = Steps::of(self, &diagnosis, &decision);
 
         let (news, notices): (Vec<_>, Vec<_>) = self.record.notices(&self.own).partition(|notice| self.is_news(notice));
         let news: Vec<_> = news.into_iter().filter(|notice| notice.revision > self.own.settled).collect();
@@ -72,7 +72,7 @@ impl TableFacts {
 
         is_plain
             && self.keyed_objection.as_ref().is_some_and(NeedsUser::is_about_readers)
-            && self.keyed().any(|copy| self.differs(copy))
+            && self.keyed().any(|copy| self.differs(copy) || self.missing_from(copy).any(is_rename))
     }
 
     /// A change log is meant to keep what its table has dropped. Only a copy of the current rows then needs a decision.

@@ -108,6 +108,11 @@ impl<'a> Consumers<'a> {
         Self { readers, ..self }
     }
 
+    /// The consumer groups of each topic, if the last listing has found them.
+    pub(crate) fn readers(&self) -> Option<&Readers> {
+        if let ReaderListing::Found(readers) = &self.readers { Some(readers) } else { None }
+    }
+
     fn reading(&self, record: &TableRecord) -> impl Iterator<Item = &Consumer<'a>> {
         let is_routed = self.pipeline.is_routed(record);
         self.all.iter().filter(move |one| (is_routed && one.is_fed) || one.sink.subscription.contains(&record.topic))
@@ -266,7 +271,7 @@ impl<'a> Consumers<'a> {
             return Some(NeedsUser::ManualSink(sink.name().to_owned()));
         }
 
-        let ReaderListing::Found(readers) = &self.readers else { return Some(NeedsUser::UnknownConsumers) };
+        let Some(readers) = self.readers() else { return Some(NeedsUser::UnknownConsumers) };
         let mut groups = readers.get(&record.topic).into_iter().flatten();
         let other = groups.find(|group| self.sinks(record).all(|sink| sink.group != **group))?;
         Some(NeedsUser::ConsumerGroup(other.clone()))

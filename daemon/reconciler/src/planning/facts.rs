@@ -103,6 +103,11 @@ pub(super) fn is_overdue(attempt: &FailedAttempt) -> bool {
     attempt.is_final || attempt.repeats >= MAX_REPEATS || attempt.number >= MAX_INCONCLUSIVE
 }
 
+/// Whether a change is the rename of a column, announced or not.
+pub(super) fn is_rename(change: &Change) -> bool {
+    matches!(change.subject, ChangeSubject::RenamedColumn(_))
+}
+
 /// Whether a change needs no truncation and has removed no row. Extra rows cannot be distinguished from archived ones.
 pub(super) fn spares_archive(change: &Change) -> bool {
     matches!(change.log_repair, Some(LogRepair::Overwrite | LogRepair::Compare))

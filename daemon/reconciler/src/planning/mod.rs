@@ -15,14 +15,15 @@
 //! | `wording.rs` | What do users read? | The table "may be out of date until it is compared". |
 //!
 //! `consumers.rs` gathers the facts, including what a table's consumers allow, and `assessment.rs` combines the results.
-//! Only `wording.rs` and `needs_user.rs` have sentences about a decision.
+//! Only `wording.rs` and `needs_user.rs` have sentences about a decision. `stops.rs` stops a plain copy that a rename or a
+//! conversion has left wrong and that is not repaired, and `starvation.rs` finds the consumers that a rename has left behind.
 //!
 //! # Three kinds of copy
 //! | Copy | What it keeps | How it is repaired |
 //! |---|---|---|
 //! | A mirror's copy | The current rows, by key | The source sends all rows again, and a comparison corrects what remains. |
 //! | A change log | Every event | By key if that is possible, and otherwise by a truncation and all rows |
-//! | A plain copy, without a preset | The current rows, by key | By key, once a comparison has found that it differs |
+//! | A plain copy, without a preset | The current rows, by key | By key, after a rename or once a comparison has found that it differs |
 //!
 //! # Invariant 15
 //! Every deletion without an event from the source passes a guard.
@@ -59,7 +60,9 @@ mod method;
 mod needs_user;
 mod planner;
 mod repair_end;
+mod starvation;
 mod steps;
+mod stops;
 mod unaffected;
 mod wording;
 
@@ -77,6 +80,8 @@ pub use needs_user::{NeedsUser, TruncationReason, repair_with_limit};
 pub use planner::Deletes;
 pub(crate) use planner::{Repair, Trigger, audit_deletes, check_resend, limits_logs, plan, request_deletes_any};
 pub(crate) use repair_end::repaired_tables;
+pub(crate) use starvation::{WrongTopic, starved_consumers, wrong_topics};
 pub(crate) use steps::Cause;
 pub use steps::{Check, Step};
+pub(crate) use stops::stopped_copies;
 pub(crate) use unaffected::unaffected_range;

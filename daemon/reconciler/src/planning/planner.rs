@@ -25,7 +25,7 @@
 
 use super::{
     diagnosis::Diagnosis,
-    facts::{CopyFacts, TableFacts, spares_archive},
+    facts::{CopyFacts, TableFacts, is_rename, spares_archive},
     method::Method,
     needs_user::NeedsUser,
 };
@@ -115,6 +115,21 @@ fn plan_for_changes(facts: &TableFacts) -> Result<Repair<'_>, NeedsUser> {
     })
 }
 
+/// Why a user has to decide on an outdated copy by key, given the `decision` on its table. `None` if the worker repairs it.
+pub(super) fn why_not_repaired<'a>(
+    decision: &'a Result<Repair<'_>, NeedsUser>,
+    copy: &CopyFacts,
+) -> Option<&'a NeedsUser> {
+    match decision {
+        Ok(Repair::ByKey(copies)) => match copies.iter().find(|(own, _)| std::ptr::eq(*own, copy)) {
+            Some((_, decision)) => decision.as_ref().err(),
+            None => Some(&NeedsUser::NotKeyed),
+        },
+        Ok(_) => Some(&NeedsUser::NotKeyed),
+        Err(reason) => Some(reason),
+    }
+}
+
 /// The reasons against any repair of the table. Users read the first one that holds.
 fn check_table(facts: &TableFacts, trigger: Trigger) -> Result<(), NeedsUser> {
     let is_request = trigger == Trigger::Request;
@@ -198,7 +213,10 @@ fn check_keyed_copy(facts: &TableFacts, copy: &CopyFacts) -> Result<(), NeedsUse
     // A rewrite alone may be maintenance. The differences are then a user's own edits of the copy.
     let is_explained = facts.missing_from(copy).any(|change| change.subject != ChangeSubject::Rewritten);
     let is_safe = facts.missing_from(copy).all(is_safe_in_plain_copy) && !facts.is_unproven_since_restore(copy);
-    if !facts.differs(copy) || !is_explained || !is_safe {
+
+    // A rename concerns every row, so a comparison would only add a read. The repair sends nothing to an equal copy.
+    let is_wrong = facts.differs(copy) || facts.missing_from(copy).any(is_rename);
+    if !is_wrong || !is_explained || !is_safe {
         return Err(NeedsUser::Unexplained);
     }
     if let Some(objection) = &facts.keyed_objection {
@@ -303,15 +321,21 @@ fn is_unconfirmed(change: &Change) -> bool {
     change.log_repair.is_none() && !change.is_suspicion()
 }
 
-/// Whether the source's rows are certainly the right ones after a change, and still fit the copy's key and types.
+/// Whether the source's rows are certainly the right ones after a change, and their repair deletes none without evidence.
+/// A row that no longer fits the copy's columns fails the repair, and not the sink.
 fn is_safe_in_plain_copy(change: &Change) -> bool {
-    use ChangeSubject::{AddedColumn, CapturedColumn, Converted, New, RelabelledColumn, Rewritten, SkippedTruncation};
+    use ChangeSubject::{
+        AddedColumn, CapturedColumn, Converted, New, RelabelledColumn, RenamedColumn, RetypedColumn, Rewritten,
+        SkippedTruncation,
+    };
 
-    let has_known_cause = matches!(
-        change.subject,
+    let has_known_cause = match change.subject {
+        RenamedColumn(_) => true,
         New | SkippedTruncation | Rewritten | Converted | AddedColumn(_) | CapturedColumn(_) | RelabelledColumn(_)
-    );
+        | RetypedColumn(_) => change.certainty != Certainty::Certain,
+        _ => false,
+    };
     let keeps_keys = !change.removes_rows || change.subject == SkippedTruncation;
 
-    has_known_cause && keeps_keys && change.certainty != Certainty::Certain && !change.needs_confirmation
+    has_known_cause && keeps_keys && !change.needs_confirmation
 }

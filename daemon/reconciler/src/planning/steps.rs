@@ -3,7 +3,9 @@
 use super::{
     diagnosis::{Condition, Diagnosis},
     facts::{CopyFacts, Obstacle, TableFacts},
-    planner::{Deletes, Repair},
+    needs_user::NeedsUser,
+    planner::{Deletes, Repair, why_not_repaired},
+    stops::awaits_proof,
 };
 use levada_table_sync::{Revision, change::LogRepair};
 
@@ -48,19 +50,22 @@ pub(super) struct Steps<'a> {
 }
 
 impl<'a> Steps<'a> {
-    /// `repair` is `None` if the table waits for a user.
-    pub(super) fn of(facts: &'a TableFacts, diagnosis: &Diagnosis<'a>, repair: Option<&Repair<'a>>) -> Self {
+    pub(super) fn of(
+        facts: &'a TableFacts,
+        diagnosis: &Diagnosis<'a>,
+        decision: &Result<Repair<'a>, NeedsUser>,
+    ) -> Self {
         let mut steps = Self { facts, due: Vec::new(), waiting: Vec::new() };
 
-        steps.add_comparisons(diagnosis);
-        if let Some(repair) = repair {
+        steps.add_comparisons(diagnosis, decision);
+        if let Ok(repair) = decision {
             steps.add_repair(diagnosis, repair);
         }
         steps
     }
 
     /// A comparison changes nothing, so it needs no permission.
-    fn add_comparisons(&mut self, diagnosis: &Diagnosis<'a>) {
+    fn add_comparisons(&mut self, diagnosis: &Diagnosis<'a>, decision: &Result<Repair<'a>, NeedsUser>) {
         let revision = self.facts.record.revision;
 
         if let Some(restore) = &diagnosis.restore {
@@ -70,8 +75,11 @@ impl<'a> Steps<'a> {
             }
         }
 
-        for (copy, _) in diagnosis.keyed.iter().filter(|(_, condition)| *condition == Condition::Doubted) {
-            self.add_check(copy, Cause::Change(revision), None);
+        for (copy, condition) in &diagnosis.keyed {
+            let precedes_stop = awaits_proof(self.facts, copy) && why_not_repaired(decision, copy).is_some();
+            if *condition == Condition::Doubted || precedes_stop {
+                self.add_check(copy, Cause::Change(revision), None);
+            }
         }
     }
 

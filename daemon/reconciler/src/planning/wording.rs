@@ -6,7 +6,8 @@ use super::{
     facts::{CopyFacts, Obstacle, TableFacts, is_overdue, last_revision},
     method::is_key_sufficient,
     needs_user::NeedsUser,
-    planner::{Repair, request_deletes_any},
+    planner::{Repair, request_deletes_any, why_not_repaired},
+    stops::why_stopped,
 };
 use levada_connector_api::Diagnostic;
 use levada_table_sync::{
@@ -56,11 +57,15 @@ impl Wording<'_> {
     /// The source's report. The checks of the `waiting` sinks cannot run, because these have stopped the table.
     pub(super) fn table_report(&self, notices: &[&Change], waiting: &[&str]) -> ChangedTable {
         let facts = self.facts;
+
+        // Only a resynchronization has a sink resume such a table.
+        let is_stopped = facts.keyed().any(|copy| why_stopped(facts, self.decision, copy).is_some());
+
         let mut report = ChangedTable {
             table: facts.record.table.clone(),
             notices: texts(notices.iter().copied()),
             needs_resync: facts.keyed().any(|copy| copy.obstacle == Some(Obstacle::DiscardedResync)),
-            is_repairable_by_key: is_key_sufficient(facts),
+            is_repairable_by_key: !is_stopped && is_key_sufficient(facts),
             has_unsendable_row: facts
                 .open()
                 .any(|change| matches!(change.subject, ChangeSubject::Skipped | ChangeSubject::Unsendable)),
@@ -107,18 +112,6 @@ impl Wording<'_> {
         }
 
         facts.keyed().filter(|copy| facts.differs(copy)).filter_map(|copy| copy.review.max_deletes).max()
-    }
-
-    /// Why a user has to decide on an outdated copy by key. `None` if the worker repairs it.
-    fn why_not_repaired(&self, copy: &CopyFacts) -> Option<&NeedsUser> {
-        match self.decision {
-            Ok(Repair::ByKey(copies)) => match copies.iter().find(|(own, _)| std::ptr::eq(*own, copy)) {
-                Some((_, decision)) => decision.as_ref().err(),
-                None => Some(&NeedsUser::NotKeyed),
-            },
-            Ok(_) => Some(&NeedsUser::NotKeyed),
-            Err(reason) => Some(reason),
-        }
     }
 
     fn describe_mirror(&self, report: &mut ChangedTable) {
@@ -195,7 +188,7 @@ impl Wording<'_> {
     /// A repair that has failed is reported, although the worker repeats it.
     fn describe_mirror_repair(&self, copy: &CopyFacts, report: &mut ChangedTable) {
         let failure = self.facts.failed_repair(copy).map(|attempt| attempt.reason.clone());
-        if let Some(reason) = self.why_not_repaired(copy).map(NeedsUser::to_string).or(failure) {
+        if let Some(reason) = why_not_repaired(self.decision, copy).map(NeedsUser::to_string).or(failure) {
             report.outdated_sinks.push(copy.name.clone());
             report.remarks.push(not_repaired(copy, reason));
             return;
@@ -243,15 +236,19 @@ impl Wording<'_> {
     fn describe_plain_repair(&self, copy: &CopyFacts, report: &mut ChangedTable) -> bool {
         use NeedsUser::{InheritedRows, KeepsRemovedRows, NotKeyed, Unexplained};
 
-        let Some(reason) = self.why_not_repaired(copy) else {
+        let Some(reason) = why_not_repaired(self.decision, copy) else {
             report.remarks.push(format!("the copy in sink {} is being repaired", copy.name));
             return true;
         };
 
         // Without a preset, users expect to repair a copy themselves. A change log gives the reason in a note of its own.
         let is_expected = matches!(reason, Unexplained | NotKeyed | KeepsRemovedRows | InheritedRows);
-        if !is_expected && !self.facts.has_log() {
+        let is_stopped = why_stopped(self.facts, self.decision, copy).is_some();
+        if is_stopped || (!is_expected && !self.facts.has_log()) {
             report.remarks.push(not_repaired(copy, reason));
+        }
+        if is_stopped && copy.obstacle == Some(Obstacle::Stopped) {
+            report.remarks.push(format!("sink {} has stopped the table, whose records wait in the topic", copy.name));
         }
 
         report.outdated_sinks.push(copy.name.clone());

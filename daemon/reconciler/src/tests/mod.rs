@@ -8,6 +8,7 @@ mod mirror;
 mod new_target;
 mod plain;
 mod planner;
+mod renames;
 mod simulation;
 mod status;
 mod world;

@@ -6,7 +6,7 @@ use levada_connector_api::{RowHandling, SourceOffset, TopicPartition};
 use levada_env::{Rng, SeededRng};
 use levada_status::{
     audit::Audits,
-    repairs::{CompareRequest, Compared, LogRepairs, PartitionPosition, Positions, Receipt, Ticket},
+    repairs::{CompareRequest, Compared, LogRepairs, PartitionPosition, Positions, Receipt, StoppedCopies, Ticket},
 };
 use levada_table_sync::{
     Column, Continuity, Histories, LogRepair, Outcome, RepairEnd, RestoreSuspicion, Resumption, Review, Scan,
@@ -161,6 +161,7 @@ pub(super) struct World {
     /// The sink and the occurrence of each note on a gap of the stream.
     pub lost_history: BTreeSet<Names>,
     pub repairs: Option<LogRepairs>,
+    stopped_copies: StoppedCopies,
     pub worker: Worker,
     /// The copies that were found equal, although the status topic has never got that result.
     lost_reviews: BTreeSet<Names>,
@@ -423,6 +424,7 @@ impl World {
             has_current_config: !self.is_reconfiguring,
             is_reconfiguring: self.is_reconfiguring,
             gap: self.gap,
+            stopped_copies: self.stopped_copies.clone(),
             ..Source::default()
         };
 
@@ -639,6 +641,8 @@ impl World {
                 }
             }
             Command::StoreRepairs(repairs) => self.repairs = serde_json::from_value(json!(repairs)).unwrap(),
+            Command::StopCopies(stopped) => self.stopped_copies = stopped,
+            Command::ReportStarvation(_) => unreachable!("no table has another topic"),
             Command::ForgetVerdicts { .. } => unreachable!("no sink has stored verdicts"),
             Command::StoreAudits(_) | Command::MarkUnreadable { .. } => unreachable!("no sink is audited"),
             Command::CloseGaps { sink, ids } => self.close_gaps(&sink, &ids),

@@ -5,9 +5,11 @@ mod outdated_copy;
 mod positions;
 mod refill;
 mod signal;
+mod stopped_copy;
 
 pub use comparison::{CompareRequest, Compared, Ticket};
 pub use outdated_copy::OutdatedCopy;
 pub use positions::{PartitionPosition, Positions, SinkPosition};
 pub use refill::{LogRepairs, Refill, RefillStage, RefilledTable};
 pub use signal::{Receipt, ResyncSignal};
+pub use stopped_copy::{StoppedCopies, StoppedCopy};

@@ -165,6 +165,8 @@ impl Runner {
     pub(super) fn fetched(&mut self, mut fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
         let lost = [self.consumer.take_lost(), self.consumer.take_unrecoverable()].concat();
         self.report_lost(lost);
+
+        self.pause_stopped_copies(&mut fetched);
         if let Some(markers) = &mut self.needs.markers {
             for one in &mut fetched {
                 markers.withhold_broken(&self.shared, one);
@@ -223,6 +225,47 @@ impl Runner {
 
             self.consumer.set_partition_paused(&table.partition, true);
             !table.records.is_empty()
+        });
+    }
+
+    /// Whether the reconciler has stopped or resumed a copy, or the partitions have changed, since the task has last followed it.
+    pub(super) fn lacks_stopped_copies(&self) -> bool {
+        self.context.stops.lock().lacks_copies(self.shared.runtime.knowledge.stopped_copies_version())
+    }
+
+    /// Reports the copies that the reconciler has stopped, and resumes the others.
+    pub(super) fn follow_stopped_copies(&mut self) {
+        if !self.lacks_stopped_copies() {
+            return;
+        }
+
+        let knowledge = &self.shared.runtime.knowledge;
+        let version = knowledge.stopped_copies_version();
+        let copies = knowledge.stopped_copies(&self.shared.id);
+        let owned = self.offsets.partitions();
+
+        for partition in self.context.change_stops(|stops| stops.follow_copies(version, copies, &owned, Instant::now()))
+        {
+            let is_paused = self.context.requests.lock().is_paused(&partition);
+            self.consumer.set_partition_paused(&partition, is_paused);
+        }
+    }
+
+    /// Returns the records of stopped copies to the consumer, which fetches them again once they resume.
+    fn pause_stopped_copies(&mut self, fetched: &mut Vec<PartitionRecords>) {
+        self.follow_stopped_copies();
+
+        let stops = self.context.stops.lock();
+        fetched.retain(|PartitionRecords { partition, records, .. }| {
+            let Some(first) = records.first() else { return true };
+            if !stops.is_copy_stopped(partition) {
+                return true;
+            }
+
+            // A seek fails only in a partition that is being revoked, whose next owner decides again.
+            let _ = self.consumer.seek(partition, first.offset);
+            self.consumer.set_partition_paused(partition, true);
+            false
         });
     }
 

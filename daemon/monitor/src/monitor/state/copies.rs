@@ -50,6 +50,7 @@ impl Copies {
         if !run.is_suspended() {
             reports.extend(incomplete_logs(view, name));
             reports.extend(overdue_copies(view, name));
+            reports.extend(starved_consumers(view, name));
         }
         reports
     }
@@ -100,6 +101,12 @@ fn incomplete_logs(view: &View, connector: &str) -> Vec<Report> {
         }
     }
     reports
+}
+
+/// The reports on the consumer groups that wait in a wrong topic of a source.
+fn starved_consumers(view: &View, source: &str) -> impl Iterator<Item = Report> + use<> {
+    let reports = view.status_records.starved_consumers.get(source).unwrap_or_default();
+    reports.into_iter().map(|report| Report::of_connector(ProblemKind::TableChanged.of(report)))
 }
 
 /// The reports on a sink's copies that are not known to be current.
