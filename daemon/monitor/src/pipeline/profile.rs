@@ -224,7 +224,7 @@ impl Profile {
             let unresolved = guesses::complete(unresolved, profile.kind, &config);
             profile.summary = ProfileSummary::new(profile.summary.preset, &profile.declaration, &unresolved);
         }
-        Ok(Self { input_files, example_file, follows_renames, ..profile })
+        Ok(Self { follows_renames, input_files, example_file, ..profile })
     }
 
     /// The profile of a connector that cannot be asked. Its converters are unknown, because its preset may choose them.
