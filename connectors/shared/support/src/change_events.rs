@@ -3,20 +3,10 @@
 use levada_connector_api::{Schema, SchemaType, SinkRecord};
 pub use levada_formats::unavailable::{HEADER as UNSENT, Placeholder};
 use levada_table_format::records::Description;
-
-/// The schema parameter of a column that a source sends as text, because its logical type could not hold a value. It
-/// has the name of that type.
-pub const TEXT_OF: &str = "__levada.text.of";
-
-/// The schema parameter of an array whose elements a source sends as text, because it could not hold a value. It has the
-/// name of their logical type, or else `boolean`, `integer` or `float`.
-pub const ELEMENTS_TEXT_OF: &str = "__levada.elements.text.of";
+pub use levada_table_format::records::{ELEMENTS_TEXT_OF, EVENT_FIELD_NAME, TEXT_OF};
 
 /// The schema parameter with a column's name in the database. It survives adjustments for Avro, and renames by transforms.
 pub const COLUMN_NAME: &str = "__debezium.source.column.name";
-
-/// The schema parameter of a column that `ChangeRows` has renamed. It has the field's name in the event and in its key.
-pub const EVENT_FIELD_NAME: &str = "__levada.event.field.name";
 
 /// Whether values of a schema are Debezium's change events.
 pub fn is_envelope(schema: &Schema) -> bool {

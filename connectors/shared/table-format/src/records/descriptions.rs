@@ -3,19 +3,17 @@
 
 use super::{
     announcement::StoredSchema,
-    description::{Description, counterpart},
+    column_schema::{event_field_name, holds_values},
+    description::{ColumnDescription, Description, counterpart},
     table_announcement::TableAnnouncement,
 };
 use crate::is_default;
-use levada_connector_api::{Schema, SchemaType, declare_extensions};
+use levada_connector_api::declare_extensions;
 use serde::{Deserialize, Serialize};
 
 /// The descriptions of one topic, and their size as JSON (invariant 9). They must fit one status record.
 const MAX_DESCRIPTIONS: usize = 64;
 const MAX_BYTES: usize = 512 << 10;
-
-/// The parameter of a decimal's schema with its number of digits.
-const PRECISION: &str = "connect.decimal.precision";
 
 declare_extensions! {
     /// A sink task repeats what its target has stored about `topic`, so that any worker can print its views. The topic is
@@ -32,6 +30,9 @@ pub struct Descriptions {
     /// Whether older ones were removed. The table's past then begins at the first one.
     #[serde(skip_serializing_if = "is_default")]
     pub is_trimmed: bool,
+    /// The [`Self::outdated_at`] of the removed ones, and of the first one that remains.
+    #[serde(skip_serializing_if = "is_default")]
+    pub trimmed_outdated_at: Option<i64>,
     /// The highest [`StoredColumn::identity`] that the target has given.
     pub last_identity: u32,
 }
@@ -45,7 +46,8 @@ pub struct StoredDescription {
     pub time_ms: i64,
     /// What the source has said.
     pub description: Description,
-    /// The described columns that the sink's records have. A field that a transform adds or renames is not here.
+    /// The described columns, as the preset's transform passes them on. With [`Description::is_transformed`], the records
+    /// may lack some of their fields, and have others, which are bound by name.
     pub columns: Vec<StoredColumn>,
 }
 
@@ -56,7 +58,7 @@ pub struct StoredColumn {
     pub identity: u32,
     /// Its number in the description.
     pub number: i32,
-    /// The name of its field in the sink's records.
+    /// The name of its field in the sink's rows. In a key, the field has the name that the description gives.
     pub field: String,
     /// The name under which a query finds those values today. A sink that renames a stored column updates it.
     pub stored_as: String,
@@ -89,7 +91,8 @@ impl Descriptions {
 
         let mut columns = Vec::new();
         for column in &description.columns {
-            let Some(field) = announcement.row.fields.iter().find(|field| field.name == column.field()) else {
+            let Some(field) = announcement.row.fields.iter().find(|field| event_field_name(field) == column.field())
+            else {
                 continue;
             };
 
@@ -123,10 +126,50 @@ impl Descriptions {
         let size = |stored: &StoredDescription| serde_json::to_vec(stored).map_or(0, |bytes| bytes.len());
         let mut bytes: usize = self.list.iter().map(size).sum();
         while self.list.len() > MAX_DESCRIPTIONS || (bytes > MAX_BYTES && self.list.len() > 2) {
+            if self.outdates_views(1) {
+                self.trimmed_outdated_at = self.list.get(1).map(|second| second.offset);
+            }
             bytes -= size(&self.list.remove(0));
             self.is_trimmed = true;
         }
         true
+    }
+
+    /// The offset of the last description at which saved views began to be wrong. A view that was printed for an earlier
+    /// description must fail. Stored names count as they are now, so this does not show that a sink has renamed one in place.
+    pub fn outdated_at(&self) -> Option<i64> {
+        let last = self.list.iter().enumerate().rfind(|(index, _)| self.outdates_views(*index));
+        last.map(|(_, stored)| stored.offset).or(self.trimmed_outdated_at)
+    }
+
+    /// The index in `list` of the description at which the table's past begins. No earlier state may be shown. `None` if no
+    /// description limits the past, which then includes the records before the first one.
+    pub fn past_start(&self) -> Option<usize> {
+        let begins_past = |index: &usize| {
+            self.list.get(*index).zip(self.before(*index)).is_some_and(|(next, previous)| next.begins_past(previous))
+        };
+        (0..self.list.len()).rfind(begins_past).or(self.is_trimmed.then_some(0))
+    }
+
+    /// The last one with columns before that at `index`.
+    fn before(&self, index: usize) -> Option<&StoredDescription> {
+        self.list.iter().take(index).rfind(|stored| !stored.description.is_gone)
+    }
+
+    /// Whether a view of the table before the description at `index` may be wrong from there on.
+    fn outdates_views(&self, index: usize) -> bool {
+        let Some([.., last, next]) = self.list.get(..=index) else { return false };
+        let (old, new) = (&last.description, &next.description);
+
+        // A gone table's description does not repeat the names.
+        let previous = self.before(index);
+        let known_names = previous.into_iter().chain([last]).flat_map(|known| &known.description.reused_names);
+        let has_reused_name = new.reused_names.iter().any(|name| !known_names.clone().any(|known| known == name));
+
+        let has_moved = new.is_gone && new.successor.is_some() && new.successor != old.successor;
+        has_moved
+            || has_reused_name
+            || previous.is_some_and(|previous| next.begins_past(previous) || next.loses_column_of(previous))
     }
 }
 
@@ -143,38 +186,200 @@ impl StoredDescription {
 
     /// Whether it has only another place and version, as the announcement before a resend has.
     fn repeats(&self, earlier: &Self) -> bool {
-        let description = Description { version: earlier.description.version, ..self.description.clone() };
-        self.columns == earlier.columns && description == earlier.description
+        // Only a target's first description says something about the records before it.
+        let known = &earlier.description;
+        let description =
+            Description { version: known.version, earlier: known.earlier.clone(), ..self.description.clone() };
+
+        self.columns == earlier.columns && description == *known
+    }
+
+    /// Whether the rows under `previous` have another key, or may show what is hidden from here on (invariant 16).
+    fn begins_past(&self, previous: &Self) -> bool {
+        let (old, new) = (&previous.description, &self.description);
+        if new.is_gone {
+            return false;
+        }
+
+        let is_key = |description: &Description, column: &ColumnDescription| description.key.contains(&column.number);
+        let mut key_columns = old.columns.iter().filter(|column| is_key(old, column));
+        let keeps_key = old.key.len() == new.key.len()
+            && key_columns.all(|column| counterpart(new, old, column).is_some_and(|now| is_key(new, now)));
+
+        let keeps_masks =
+            old.columns.iter().all(|column| counterpart(new, old, column).is_none_or(|now| now.mask == column.mask));
+
+        !keeps_key || !keeps_masks || new.hides_since_ms > old.hides_since_ms
+    }
+
+    /// Whether a column of `previous` is dropped, retyped or stored under another name. A gone table keeps its last rows.
+    fn loses_column_of(&self, previous: &Self) -> bool {
+        let continues = |old: &StoredColumn| {
+            self.column(old.identity).is_some_and(|new| new.stored_as == old.stored_as && new.holds_values_of(old))
+        };
+        !self.description.is_gone && !previous.columns.iter().all(continues)
     }
 }
 
 impl StoredColumn {
-    /// Whether its type holds every value that the `earlier` column can have, unchanged.
+    /// Whether its type holds every value that the `earlier` column can have, so that a reader unites both unchanged. A column
+    /// that the source sends as text for the sake of one value still has its type, and readers unite both forms as text.
     pub fn holds_values_of(&self, earlier: &Self) -> bool {
         holds_values(&self.schema.clone().into_schema(), &earlier.schema.clone().into_schema())
     }
 }
 
-fn holds_values(new: &Schema, old: &Schema) -> bool {
-    use SchemaType::{Int8, Int16, Int32, Int64};
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::{EVENT_FIELD_NAME, EarlierEvents, MaskKind};
+    use levada_connector_api::{Schema, SchemaType};
+    use std::sync::Arc;
 
-    let width = |schema: &Schema| [Int8, Int16, Int32, Int64].iter().position(|kind| *kind == schema.kind);
-    let precision = |schema: &Schema| schema.parameters.get(PRECISION).and_then(|digits| digits.parse::<u32>().ok());
-    let is_wider_integer = new.name.is_none() && width(old).is_some() && width(new) >= width(old);
+    type Change = fn(&mut TableAnnouncement);
 
-    let has_same_parts = new.fields.len() == old.fields.len()
-        && new
-            .fields
-            .iter()
-            .zip(&old.fields)
-            .all(|(new, old)| new.name == old.name && holds_values(&new.schema, &old.schema))
-        && [(&new.key_schema, &old.key_schema), (&new.value_schema, &old.value_schema)]
-            .into_iter()
-            .all(|(new, old)| new.as_ref().zip(old.as_ref()).is_none_or(|(new, old)| holds_values(new, old)));
+    /// A table whose key is the column with the number 1.
+    fn table(columns: &[(i32, &str)]) -> TableAnnouncement {
+        let row = Schema::structure(columns.iter().map(|(_, name)| (*name, Arc::new(Schema::new(SchemaType::Int32)))));
+        let describe =
+            |&(number, name): &(i32, &str)| ColumnDescription { number, name: name.to_owned(), ..Default::default() };
 
-    new.name == old.name
-        && (new.kind == old.kind || is_wider_integer)
-        && new.parameters.get("scale") == old.parameters.get("scale")
-        && precision(new).is_none_or(|new| precision(old).is_some_and(|old| new >= old))
-        && has_same_parts
+        let columns = columns.iter().map(describe).collect();
+        let description = Description { id: 7, columns, key: vec![1], ..Description::default() };
+        TableAnnouncement { row: Arc::new(row), description }
+    }
+
+    fn orders() -> TableAnnouncement {
+        table(&[(1, "id"), (2, "amount")])
+    }
+
+    fn gone(successor: Option<&str>) -> TableAnnouncement {
+        let description = Description { is_gone: true, successor: successor.map(str::to_owned), ..Default::default() };
+        TableAnnouncement { description, ..table(&[]) }
+    }
+
+    fn retype(table: &mut TableAnnouncement, kind: SchemaType) {
+        Arc::make_mut(&mut table.row).fields[1].schema = Arc::new(Schema::new(kind));
+    }
+
+    /// Stores the announcements at the offsets 0, 10, 20 and so on.
+    fn stored(announcements: impl IntoIterator<Item = TableAnnouncement>) -> Descriptions {
+        let mut descriptions = Descriptions::default();
+        for (announcement, offset) in announcements.into_iter().zip((0..).step_by(10)) {
+            descriptions.push(descriptions.following(&announcement, offset, 0));
+        }
+        descriptions
+    }
+
+    fn changed(change: Change) -> Descriptions {
+        let mut next = orders();
+        change(&mut next);
+        stored([orders(), next])
+    }
+
+    fn last_names(descriptions: &Descriptions) -> Vec<(u32, &str)> {
+        descriptions.last().unwrap().columns.iter().map(|column| (column.identity, &*column.stored_as)).collect()
+    }
+
+    #[test]
+    fn a_column_continues_by_number_in_one_table_and_by_name_in_another() {
+        let renamed = table(&[(1, "no"), (2, "total"), (3, "note")]);
+        assert_eq!(last_names(&stored([orders(), renamed.clone()])), [(1, "id"), (2, "amount"), (3, "note")]);
+
+        let mut swapped = table(&[(1, "no"), (2, "extra"), (3, "total")]);
+        swapped.description.id = 8;
+        let descriptions = stored([orders(), renamed, gone(None), swapped]);
+        assert_eq!(last_names(&descriptions), [(1, "id"), (4, "extra"), (2, "amount")]);
+    }
+
+    #[test]
+    fn a_column_is_found_under_the_name_that_the_presets_transform_gives_it() {
+        let mut announcement = table(&[(1, "id"), (2, "__op")]);
+        let fields = &mut Arc::make_mut(&mut announcement.row).fields;
+        fields.push(fields[1].clone());
+        fields[1].name = "__op_".to_owned();
+        Arc::make_mut(&mut fields[1].schema).parameters.insert(EVENT_FIELD_NAME.to_owned(), "__op".to_owned());
+
+        assert_eq!(last_names(&stored([announcement])), [(1, "id"), (2, "__op_")]);
+    }
+
+    #[test]
+    fn a_replayed_or_repeated_announcement_is_not_stored() {
+        let mut first = orders();
+        first.description.earlier = Some(EarlierEvents::default());
+        let mut repeated = orders();
+        repeated.description.version = 5;
+
+        let mut descriptions = stored([first, repeated, table(&[(1, "id")])]);
+        assert!(!descriptions.push(descriptions.following(&orders(), 10, 0)));
+        assert_eq!(descriptions.list.iter().map(|stored| stored.offset).collect::<Vec<_>>(), [0, 20]);
+    }
+
+    #[test]
+    fn renames_new_columns_and_wider_types_keep_the_views_and_the_past() {
+        let changes: [Change; 5] = [
+            |next| *next = table(&[(1, "amount"), (2, "id")]),
+            |next| *next = table(&[(1, "id"), (2, "amount"), (3, "note")]),
+            |next| retype(next, SchemaType::Int64),
+            |next| next.description.id = 8,
+            |next| *next = gone(None),
+        ];
+        for (index, descriptions) in changes.map(changed).iter().enumerate() {
+            assert_eq!(descriptions.list.len(), 2, "{index}");
+            assert_eq!((descriptions.outdated_at(), descriptions.past_start()), (None, None), "{index}");
+        }
+    }
+
+    #[test]
+    fn a_lost_column_or_name_outdates_the_views_and_keeps_the_past() {
+        let changes: [Change; 5] = [
+            |next| *next = table(&[(1, "id")]),
+            |next| *next = table(&[(1, "id"), (3, "amount")]),
+            |next| retype(next, SchemaType::String),
+            |next| next.description.reused_names = vec!["public.invoices".to_owned()],
+            |next| *next = gone(Some("shop.hr.orders")),
+        ];
+        for (index, descriptions) in changes.map(changed).iter().enumerate() {
+            assert_eq!((descriptions.outdated_at(), descriptions.past_start()), (Some(10), None), "{index}");
+        }
+
+        let mut descriptions = changed(|next| *next = table(&[(1, "id"), (2, "total")]));
+        descriptions.list[1].columns[1].stored_as = "total".to_owned();
+        assert_eq!(descriptions.outdated_at(), Some(10));
+    }
+
+    #[test]
+    fn another_key_or_a_new_mask_begins_the_past_again() {
+        let changes: [Change; 5] = [
+            |next| next.description.key = vec![2],
+            |next| next.description.key = vec![1, 2],
+            |next| next.description.key.clear(),
+            |next| next.description.columns[1].mask = Some(MaskKind::Hash),
+            |next| next.description.hides_since_ms = Some(5),
+        ];
+        for (index, descriptions) in changes.map(changed).iter().enumerate() {
+            assert_eq!((descriptions.outdated_at(), descriptions.past_start()), (Some(10), Some(1)), "{index}");
+        }
+    }
+
+    #[test]
+    fn a_source_that_starts_over_keeps_the_past() {
+        let mut first = orders();
+        first.description.hides_since_ms = Some(5);
+        first.description.version = 9;
+
+        let descriptions = stored([first, gone(None), orders()]);
+        assert_eq!((descriptions.outdated_at(), descriptions.past_start()), (None, None));
+    }
+
+    #[test]
+    fn trimming_moves_the_past_and_keeps_views_outdated() {
+        let renames = (0..MAX_DESCRIPTIONS + 1).map(|count| table(&[(1, &format!("id{count}"))]));
+        let descriptions = stored([orders()].into_iter().chain(renames));
+
+        assert_eq!(descriptions.list.len(), MAX_DESCRIPTIONS);
+        assert_eq!(descriptions.list[0].offset, 20);
+        assert_eq!((descriptions.outdated_at(), descriptions.past_start()), (Some(10), Some(0)));
+        assert_eq!(last_names(&descriptions), [(1, "id")]);
+    }
 }

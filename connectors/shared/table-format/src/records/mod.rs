@@ -7,6 +7,7 @@
 //! | `table` | [`keyed_rows`] names the key and the owner of each row. |
 
 mod announcement;
+mod column_schema;
 mod constants;
 mod declared;
 mod delete_limit;
@@ -25,6 +26,7 @@ mod resync;
 mod table_announcement;
 
 pub use announcement::{ANNOUNCEMENT_HEADER, StoredSchema, announced_schema, announcement, is_announcement};
+pub use column_schema::{ELEMENTS_TEXT_OF, EVENT_FIELD_NAME, TEXT_OF, event_field_name};
 pub use constants::Constants;
 pub use declared::{DeclaredType, Family, Partition};
 pub use delete_limit::{DeleteLimit, TooManyDeletes};
