@@ -5,7 +5,7 @@ use super::{
     target::{Directory, PARTS, part, relative},
 };
 use levada_connector_api::{Bytes, ConnectorError};
-use levada_connector_file_sink::sink::{Catalog, CatalogError, Existing, MAX_RECORD_BYTES, StoredRecord};
+use levada_connector_file_sink::sink::{Catalog, CatalogError, Existing, StoredRecord};
 use levada_connector_support::local_files;
 use std::{
     fs::{self, File},
@@ -27,12 +27,12 @@ impl Catalog for Directory {
         created.ok().or(self.first_used)?.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()
     }
 
-    fn read_record(&self, name: &str) -> Result<StoredRecord<Vec<u8>>, CatalogError> {
+    fn read_record(&self, name: &str, max_bytes: u64) -> Result<StoredRecord<Vec<u8>>, CatalogError> {
         let path = self.root.join(relative(name));
         let mut content = Vec::new();
         let opened = local_files::open(&path, File::options().read(true));
 
-        match opened.and_then(|file| file.take(MAX_RECORD_BYTES).read_to_end(&mut content)) {
+        match opened.and_then(|file| file.take(max_bytes).read_to_end(&mut content)) {
             Ok(_) => Ok(StoredRecord::Found(content)),
             Err(error) if !is_missing(&error) => Err(failed(&path, &error)),
             // A job that deletes old files leaves their directories.

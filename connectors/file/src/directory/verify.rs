@@ -2,7 +2,7 @@
 
 use super::target::{Directory, relative};
 use levada_connector_api::{ConnectorError, Result};
-use levada_connector_file_sink::sink::{Catalog, Existing, StoredFile, StoredFiles};
+use levada_connector_file_sink::sink::{Catalog, Existing, StoredFile, StoredFiles, StoredRecord};
 use levada_connector_support::local_files;
 use std::{
     fs::{self, File},
@@ -30,6 +30,13 @@ impl StoredFiles for Directory {
 
     fn open_file(&self, file: &StoredFile) -> Result<File> {
         open(&self.root.join(relative(&file.name)))
+    }
+
+    fn target_record(&self, name: &str, max_bytes: u64) -> Result<Option<Vec<u8>>> {
+        match self.read_record(name, max_bytes).map_err(|error| ConnectorError::fatal(error.to_string()))? {
+            StoredRecord::Found(content) => Ok(Some(content)),
+            StoredRecord::Removed | StoredRecord::Absent => Ok(None),
+        }
     }
 
     fn is_remote(&self) -> bool {

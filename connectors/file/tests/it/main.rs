@@ -15,6 +15,7 @@ mod logs;
 mod model;
 mod moved_output;
 mod refills;
+mod renames;
 mod rotation;
 mod sink;
 mod small_files;

@@ -151,7 +151,7 @@ fn assert_replay_is_equal(letters: &'static str, expected: &str) {
     let mut lake = lake();
     let mut run = lake.start();
     put(&mut run, &all);
-    run.commit(&mut lake.group).unwrap();
+    commit_until(&mut run, &mut lake.group, 0);
     commit_until(&mut run, &mut lake.group.clone(), 12);
     run.stop();
 

@@ -7,9 +7,8 @@ use super::{
     revision::Revision,
 };
 use crate::{config::StoreSettings, doctor};
-use levada_clouds::Cloud;
 use levada_connector_api::{Bytes, ConnectorError};
-use levada_connector_file_sink::sink::{Catalog, CatalogError, Existing, MAX_RECORD_BYTES, StoredRecord};
+use levada_connector_file_sink::sink::{Catalog, CatalogError, Existing, StoredRecord};
 use levada_store::{Error, ErrorKind, NextPage, Observer};
 use std::{ops::ControlFlow, sync::PoisonError};
 
@@ -18,9 +17,9 @@ impl Catalog for BucketClient {
         self.store.options.root()
     }
 
-    fn read_record(&self, name: &str) -> Result<StoredRecord<Vec<u8>>, CatalogError> {
+    fn read_record(&self, name: &str, max_bytes: u64) -> Result<StoredRecord<Vec<u8>>, CatalogError> {
         let revision = latest_revision(self, name)?.unwrap_or(Revision::ORIGINAL);
-        match self.client.read(&UntilStop(&self.stop), &revision.key(name), 0..MAX_RECORD_BYTES) {
+        match self.client.read(&UntilStop(&self.stop), &revision.key(name), 0..max_bytes) {
             Ok(content) => Ok(StoredRecord::Found(content.to_vec())),
             Err(error) if error.kind() == ErrorKind::NoBucket => Err(failed(&self.store, error)),
             // Every worker sees the same bucket, and its lifecycle rules also expire or archive the record.
@@ -81,8 +80,7 @@ impl Catalog for BucketClient {
 
 /// `None` if the sink may not list the bucket.
 fn latest_revision(bucket: &BucketClient, name: &str) -> Result<Option<Revision>, CatalogError> {
-    // S3 locks only the versions of an object, so a record can always be replaced there.
-    if bucket.store.options.cloud() == Cloud::S3 {
+    if !Revision::may_exist_in(bucket.store.options.cloud()) {
         return Ok(Some(Revision::ORIGINAL));
     }
 

@@ -2,6 +2,8 @@
 //!
 //! The numbers count down, so that the first page of a listing has the latest revision.
 
+use levada_clouds::Cloud;
+
 /// The object that holds a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Revision(u32);
@@ -9,6 +11,11 @@ pub(super) struct Revision(u32);
 impl Revision {
     /// The object with the record's own name, which is the only one in other buckets.
     pub(super) const ORIGINAL: Self = Self(u32::MAX);
+
+    /// Whether a record can have later revisions. S3 locks only the versions of an object, so it can always be replaced.
+    pub(super) fn may_exist_in(cloud: Cloud) -> bool {
+        cloud != Cloud::S3
+    }
 
     /// What the keys of a record's later revisions begin with.
     pub(super) fn prefix(name: &str) -> String {

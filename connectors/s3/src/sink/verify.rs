@@ -1,6 +1,9 @@
 //! Downloads the bucket's objects for a verification.
 
-use super::object::{existing, task_error};
+use super::{
+    object::{existing, task_error},
+    revision::Revision,
+};
 use crate::{config::StoreSettings, doctor};
 use levada_connector_api::{ConnectorError, Result};
 use levada_connector_file_sink::sink::{Existing, StoredFile, StoredFiles};
@@ -72,6 +75,25 @@ impl StoredFiles for StoredObjects {
     fn open_file(&self, file: &StoredFile) -> Result<File> {
         let StoredFile { name, size, version, .. } = file.clone();
         self.download(&Listed { key: name, size, version, modified: 0 })
+    }
+
+    fn target_record(&self, name: &str, max_bytes: u64) -> Result<Option<Vec<u8>>> {
+        let mut revision = Revision::ORIGINAL;
+        if Revision::may_exist_in(self.store.options.cloud()) {
+            let listing = self.client.list(&(), &Revision::prefix(name), &NextPage::After(String::new()));
+            let objects = listing.map_err(|error| task_error(&self.store, error))?.objects;
+            revision = objects.iter().find_map(|object| Revision::of_key(name, &object.key)).unwrap_or(revision);
+        }
+
+        match self.client.read(&(), &revision.key(name), 0..max_bytes) {
+            Ok(content) => Ok(Some(content.to_vec())),
+            // The sink has no history either then. The listing of the files reports a missing bucket.
+            Err(error) if error.found_nothing() => Ok(None),
+            Err(error) if matches!(error.kind(), ErrorKind::Archived | ErrorKind::Denied(_) | ErrorKind::NoBucket) => {
+                Ok(None)
+            }
+            Err(error) => Err(task_error(&self.store, error)),
+        }
     }
 
     fn is_remote(&self) -> bool {

@@ -120,12 +120,14 @@ impl EmptyParquet {
         Ok(Self(parquet_footer(tail, ReadLimits::default())?.file_metadata().schema_descr().root_schema_ptr()))
     }
 
-    /// The bytes of the file, with one entry in its footer.
-    pub fn encode(self, key: &str, value: String) -> Result<Vec<u8>> {
+    /// The bytes of the file, with these keys and values in its footer.
+    pub fn encode(self, footer: Vec<(&str, String)>) -> Result<Vec<u8>> {
         let properties = WriterProperties::builder().set_created_by(CREATED_BY.to_owned()).build();
         let mut file = SerializedFileWriter::new(Vec::new(), self.0, Arc::new(properties)).map_err(failed)?;
 
-        file.append_key_value_metadata(KeyValue::new(key.to_owned(), value));
+        for (key, value) in footer {
+            file.append_key_value_metadata(KeyValue::new(key.to_owned(), value));
+        }
         file.into_inner().map_err(failed)
     }
 }

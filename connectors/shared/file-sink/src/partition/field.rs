@@ -4,24 +4,36 @@ use levada_connector_api::{
     Schema, SchemaType, Value,
     block::{RecordRef, ValueRef},
 };
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 /// A field's name, or a path through nested fields such as `order.customer.id`.
 #[derive(Clone, Debug)]
 pub struct FieldPath {
     name: String,
+    /// Its path in the records, if its column has been renamed.
+    renamed: Option<String>,
     is_optional_without_schema: bool,
 }
 
 impl FieldPath {
     /// Creates a path.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), is_optional_without_schema: false }
+        Self { name: name.into(), renamed: None, is_optional_without_schema: false }
     }
 
     /// With `is_optional`, a schemaless value that lacks the field has null in it, as its inferred row will.
     pub(crate) fn optional_without_schema(self, is_optional: bool) -> Self {
         Self { is_optional_without_schema: is_optional, ..self }
+    }
+
+    /// Finds the field under the present name of its column. `fields` has those by the former ones.
+    pub(crate) fn follow_renames(&mut self, fields: &HashMap<String, String>) {
+        let dots = self.name.match_indices('.').map(|(dot, _)| dot);
+
+        self.renamed = [self.name.len()].into_iter().chain(dots).find_map(|end| {
+            let (column, rest) = self.name.split_at_checked(end)?;
+            Some(format!("{}{rest}", fields.get(column)?))
+        });
     }
 
     /// The name.
@@ -31,7 +43,7 @@ impl FieldPath {
 
     /// The field of a record's value, with its schema if it has one. The fields of a null struct are null.
     pub fn find<'a>(&self, record: RecordRef<'a>) -> Option<(Option<&'a Arc<Schema>>, ValueRef<'a>)> {
-        match find(&self.name, record.value_schema(), record.value()) {
+        match find(self.renamed.as_ref().unwrap_or(&self.name), record.value_schema(), record.value()) {
             None if self.is_optional_without_schema && record.value_schema().is_none() => Some((None, ValueRef::Null)),
             found => found,
         }

@@ -4,7 +4,7 @@ use super::{DatePattern, FieldPath, RecordTime, TimestampExtractor, Zone, field_
 use crate::native::{TimeField, decimal_text};
 use levada_connector_api::block::RecordRef;
 use levada_formats::{FormatError, Result};
-use std::sync::Arc;
+use std::{slice, sync::Arc};
 
 /// Puts records into encoded partitions: the part of a path between the topic and the file's name.
 #[derive(Clone, Debug)]
@@ -93,6 +93,18 @@ impl Partitioner {
             },
         };
         Ok(Partitioned { path, time })
+    }
+
+    /// The fields on which the partitions depend.
+    pub(crate) fn fields_mut(&mut self) -> &mut [FieldPath] {
+        match self {
+            Self::Topic(_) | Self::Flat => &mut [],
+            Self::Fields(rule) => &mut rule.fields,
+            Self::Time(rule) => match &mut rule.extractor {
+                TimestampExtractor::Field(field) | TimestampExtractor::OptionalField(field) => slice::from_mut(field),
+                TimestampExtractor::Wallclock | TimestampExtractor::Record => &mut [],
+            },
+        }
     }
 
     /// Whether the partitions depend on when a record is written.

@@ -1,6 +1,7 @@
 //! Recognizes the records of a change log that describe its table, and so are no rows. Pure.
 //!
-//! A file takes its columns from its rows, so only an announcement's [mark](super::refill) has an effect.
+//! A file takes its columns from its rows. An announcement gives their [names](super::descriptions), and may have a
+//! [mark](super::refill).
 
 use levada_connector_api::block::RecordRef;
 use levada_table_format::records::{HoldEnd, RefillMark, announced_schema};

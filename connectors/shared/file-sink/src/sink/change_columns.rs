@@ -1,4 +1,4 @@
-//! The two columns of a change log that concern its folder: the operation and the offset.
+//! The columns that the preset's transform adds to the rows of a change log.
 
 use levada_connector_api::{
     Config, Schema, SchemaType, SinkRecord, Value,
@@ -11,15 +11,27 @@ use std::sync::Arc;
 pub(super) struct ChangeColumns {
     operation: String,
     offset: String,
+    commit_time: String,
+    /// The row before an update, in a table without a key.
+    pub old_row: String,
 }
 
 impl ChangeColumns {
     pub(super) fn of(config: &Config) -> Self {
         let prefix = config.get("transforms.changes.prefix").map_or("__", |prefix| prefix.trim());
-        Self { operation: format!("{prefix}op"), offset: format!("{prefix}offset") }
+        Self {
+            operation: format!("{prefix}op"),
+            offset: format!("{prefix}offset"),
+            commit_time: format!("{prefix}commit_time"),
+            old_row: format!("{prefix}before"),
+        }
     }
 
-    /// The schema of a row that has only these columns.
+    pub(super) fn contains(&self, name: &str) -> bool {
+        [&self.operation, &self.offset, &self.commit_time, &self.old_row].into_iter().any(|own| own == name)
+    }
+
+    /// The schema of a row that has only the operation and the offset.
     pub(super) fn schema(&self) -> Schema {
         let columns = [(self.operation.as_str(), SchemaType::String), (self.offset.as_str(), SchemaType::Int64)];
         Schema::structure(columns.map(|(name, kind)| (name, Arc::new(Schema::new(kind)))))

@@ -12,6 +12,8 @@ pub(super) struct Closed {
     pub last_name: Option<(Arc<str>, i64)>,
     /// The refill that is unfinished at the boundary.
     pub refill: Option<i64>,
+    /// Whether it has only a [notice](super::refill::Role::Notice), which marks no refill.
+    pub is_notice: bool,
     pub stage: Stage,
 }
 

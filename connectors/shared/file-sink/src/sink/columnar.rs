@@ -3,7 +3,7 @@
 //! Such records are neither cloned nor measured, and their batch is freed while it is still in the CPU's cache. The writer
 //! thread only encodes and compresses.
 
-use super::{Content, Settings, content::Rows};
+use super::{Content, Settings, content::Rows, descriptions::Renamer};
 use crate::native::Rewriter;
 use levada_connector_api::{
     Schema,
@@ -16,6 +16,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(super) struct Columnar {
     content: Content,
+    /// Set while any column is stored under another name.
+    pub renamer: Option<Renamer>,
     rewriter: Option<Rewriter>,
     rows: Rows,
     splitter: ParquetSplitter,
@@ -27,6 +29,7 @@ impl Columnar {
         let (kind, options) = settings.columnar_kind()?;
         Some(Self {
             content: kind.content.clone(),
+            renamer: None,
             rewriter: settings.rewriter(kind),
             rows: Rows::default(),
             splitter: ParquetSplitter::new(options),
@@ -40,9 +43,14 @@ impl Columnar {
             return self.push_rows(record.value_schema().unwrap_or(row.schema()), &[row], file).map(drop);
         }
 
+        let mut record = record.unpack();
+        if let Some(renamer) = &mut self.renamer {
+            renamer.apply(record.to_mut());
+        }
+
         let (schema, value) = match &mut self.rewriter {
-            None => self.content.of(&record.unpack(), &mut self.rows).ok()?,
-            Some(rewriter) => self.content.of(&rewriter.rewrite(&record.unpack()).ok()?, &mut self.rows).ok()?,
+            None => self.content.of(&record, &mut self.rows).ok()?,
+            Some(rewriter) => self.content.of(&rewriter.rewrite(&record).ok()?, &mut self.rows).ok()?,
         };
         self.splitter.push(file, schema.as_ref(), (&value).into())
     }
@@ -54,6 +62,9 @@ impl Columnar {
         rows: &[StructRef<'_>],
         file: &mut ParquetColumns,
     ) -> Option<usize> {
+        // Columns are filled by position, so the rows keep their own schema.
+        let schema = self.renamer.as_mut().map_or(schema, |renamer| renamer.row_schema(schema));
+
         match &mut self.rewriter {
             Some(rewriter) => rewriter.push_rows(schema, rows, &mut self.splitter, file),
             None => self.splitter.push_rows(file, schema, rows, |field, rows, index| field.copy(rows, index)),

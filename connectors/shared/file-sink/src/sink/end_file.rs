@@ -1,16 +1,20 @@
-//! Encodes the Parquet file without rows that ends a refill whose rows are all in earlier files.
+//! Encodes a Parquet file without rows. It ends a refill whose rows are all in earlier files, or makes saved views fail.
 //!
 //! It has the columns of the previous file, because many readers take the columns of one file for those of all.
 
-use super::{Catalog, CatalogError, Link, RetryPolicy, refill::Template};
-use levada_connector_api::{Bytes, ErrorKind, Result, inventory::LINK_KEY};
+use super::{Catalog, CatalogError, RetryPolicy, refill::Template};
+use levada_connector_api::{Bytes, ErrorKind, Result};
 use levada_formats::EmptyParquet;
 
 /// The most bytes that are read for a footer (invariant 9).
 const MAX_FOOTER_BYTES: u64 = 4 << 20;
 
-/// The bytes of the file.
-pub(super) fn encode(template: &Template, link: Link, retry_policy: &RetryPolicy<'_>) -> Result<Vec<u8>> {
+/// The bytes of the file, with these entries in its footer.
+pub(super) fn encode(
+    template: &Template,
+    footer: Vec<(&str, String)>,
+    retry_policy: &RetryPolicy<'_>,
+) -> Result<Vec<u8>> {
     let mut tail = None;
     if let Some((catalog, name)) = retry_policy.shared.target.catalog().zip(template.previous.as_ref()) {
         tail = retry_policy.persist(|| match read_tail(catalog, name) {
@@ -22,7 +26,7 @@ pub(super) fn encode(template: &Template, link: Link, retry_policy: &RetryPolicy
 
     let like_previous = tail.and_then(|tail| EmptyParquet::like(&tail).ok());
     let file = like_previous.map_or_else(|| EmptyParquet::of(&template.fallback), Ok)?;
-    Ok(file.encode(LINK_KEY, link.encode())?)
+    Ok(file.encode(footer)?)
 }
 
 fn read_tail(catalog: &dyn Catalog, name: &str) -> Result<Option<Bytes>, CatalogError> {

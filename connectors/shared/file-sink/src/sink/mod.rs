@@ -16,7 +16,7 @@
 //!
 //! With `preset=changes`, a partition's files appear in the order of their first records ([`sequence`]). Each names
 //! the one before it ([`chain`]), and says whether it belongs to an unfinished [`refill`]. The table's
-//! [`announcements`] are in no file.
+//! [`announcements`] are in no file, but the target stores their [`descriptions`].
 //!
 //! The offsets alone cannot show that the target is ahead after a restore, or is another one. The [`ledger`] finds that
 //! out before a partition is written, and [`existing`] decides about a name that is taken all the same.
@@ -43,6 +43,7 @@ mod confine;
 mod connector_calls;
 mod consumed;
 mod content;
+mod descriptions;
 mod early_groups;
 mod end_file;
 mod existing;
@@ -87,7 +88,7 @@ pub use ledger::{Folders, occupied_target};
 pub use missing_bucket::MissingBucket;
 pub use record_keys::restored_key;
 pub use settings::{FileKind, Layout, Nulls, Rotation, SchemaAffix, Settings};
-pub use target::{Catalog, CatalogError, MAX_RECORD_BYTES, Output, RetryPolicy, StoredRecord, Target};
+pub use target::{Catalog, CatalogError, Output, RetryPolicy, StoredRecord, Target};
 pub use task::{FilesTask, preview::preview};
 pub use verify::{
     AddedColumns, Image, MissingColumn, RecordedChange, RecordedChanges, StoredChanges, StoredFile, StoredFiles,

@@ -6,7 +6,7 @@ use crate::partition::Partitioner;
 use crate::template::NameValues;
 use levada_connector_api::{TopicPartition, block::RecordRef};
 use levada_formats::Result;
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 /// Where a record belongs.
 #[derive(Clone, Debug)]
@@ -60,6 +60,13 @@ impl Layout {
     /// Whether every file name contains the offset at which its topic partition's open files begin.
     pub(crate) fn names_partition_start(&self) -> bool {
         matches!(self, Self::Template { template, .. } if !template.has_key())
+    }
+
+    /// Keeps partitioning by the same columns. `fields` has their present fields by their names in the files.
+    pub(super) fn follow_renames(&mut self, fields: &HashMap<String, String>) {
+        if let Self::Directories { partitioner, .. } = self {
+            partitioner.fields_mut().iter_mut().for_each(|path| path.follow_renames(fields));
+        }
     }
 
     /// Assigns a record to a file. `now` is the wall-clock time.

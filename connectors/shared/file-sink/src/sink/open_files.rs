@@ -1,8 +1,8 @@
 //! The files of a partition that accept records, and which records fit them. Pure.
 
 use super::{
-    Content, Field, Layout, Origin, Rotation, Settings, batch::Batch, compatibility::Fit, inference::FileColumns,
-    naming::Placed, refill::Role, sequence::Sequence,
+    Content, Field, Layout, Origin, Rotation, Settings, batch::Batch, compatibility::Fit, descriptions::Period,
+    inference::FileColumns, naming::Placed, refill::Role, sequence::Sequence,
 };
 use levada_connector_api::{Schema, block::RecordRef};
 use levada_formats::typing::kept_fields;
@@ -38,6 +38,8 @@ pub(super) struct OpenFile {
     pub is_inferred: bool,
     /// Those columns, once it is closed.
     pub columns: Option<FileColumns>,
+    /// The description that holds for all its records.
+    pub period: Arc<Period>,
     /// Its part in a refill, once it is closed.
     pub role: Role,
     /// Whether its file of keys admits null keys.

@@ -1,5 +1,7 @@
 //! Tracks the open and closed files and the committed offset of one topic partition, without any I/O.
 
+mod markers;
+
 use super::{
     Author, Layout, Origin, Rotation, Settings,
     batch::Batch,
@@ -8,6 +10,7 @@ use super::{
     closed_files::{Closed, Release, Stage},
     columnar::Columnar,
     compatibility::Fit,
+    descriptions::{Period, Tracker},
     inference::Inference,
     naming::Placed,
     open_files::{Open, OpenFile, adopt_equal, fit, is_same},
@@ -38,7 +41,7 @@ use std::{
 /// The bytes of metadata that a boundary with the most wall-clock changes leaves for the columns and the stamp.
 const ROOM_BESIDE_BOUNDARY: usize = 2700;
 /// A restore skips at least this many offsets.
-const RESTORE_GAP: i64 = 1_000_000_000;
+pub(super) const RESTORE_GAP: i64 = 1_000_000_000;
 /// The most rows that are split into columns together. They stay in the CPU's cache from one column to the next.
 const MAX_STEP_ROWS: usize = 32;
 
@@ -62,6 +65,12 @@ pub(super) struct Partition {
     chain: Option<Arc<Chain>>,
     /// Set if the files mark refills.
     refills: Option<Refills>,
+    /// Set once a change log is admitted.
+    pub tracker: Option<Tracker>,
+    /// That of the open files.
+    period: Arc<Period>,
+    /// Whether the last commit has left the partition out, because the target lacks its history.
+    awaits_history: bool,
     /// The offset up to which the topic had been read at the last commit.
     consumed: i64,
     /// The offset of the oldest record that is not in a complete file.
@@ -122,6 +131,9 @@ impl Partition {
             sequence: None,
             chain: None,
             refills,
+            tracker: None,
+            period: Arc::default(),
+            awaits_history: false,
             consumed: 0,
             base: committed.offset,
             committed: committed.offset.map(|offset| (offset, committed.metadata.clone())),
@@ -178,6 +190,7 @@ impl Partition {
     /// Whether the last position that was computed is committed, and the writer threads have all closed files.
     pub(super) fn is_settled(&self) -> bool {
         self.offered.is_none()
+            && !self.awaits_history
             && self.closed.iter().all(|closed| matches!(closed.stage, Stage::Released(_)) && closed.files.is_empty())
     }
 
@@ -196,6 +209,11 @@ impl Partition {
     ) -> Result<Taken> {
         let offset = record.offset();
         self.arrive_at(settings, offset);
+
+        if let Some(tracker) = self.tracker.as_mut().filter(|tracker| !tracker.is_ordinary(record)) {
+            tracker.follow_row(record);
+            self.enter_period(settings);
+        }
 
         let step = self.refills.as_ref().and_then(|refills| refills.step(record));
         let clock = self.clock_of(offset, arrival.now);
@@ -220,7 +238,8 @@ impl Partition {
         let mut index = self.open.find(&placed.path);
         if let Some(file) = index.and_then(|index| self.open.files.get_mut(index)) {
             adopt_equal(&mut file.schema, record.value_schema());
-            match fit(settings, file, record) {
+            let is_of_period = Arc::ptr_eq(&file.period, &self.period);
+            match if is_of_period { fit(settings, file, record) } else { Fit::Other } {
                 Fit::Same => {}
                 Fit::Projected(value) => projected = Some(with_value(&record.unpack(), (file.schema.clone(), value))),
                 Fit::Other => {
@@ -256,20 +275,11 @@ impl Partition {
         Ok(Taken { bytes, followers })
     }
 
-    /// Takes an announcement or an end marker. `id` is that of the task's latest file.
-    pub(super) fn follow_mark(&mut self, settings: &Settings, record: RecordRef<'_>, now: i64, id: &mut u64) {
-        match self.refills.as_ref().and_then(|refills| refills.step(record)) {
-            Some(Step::Begin) => self.begin_refill(settings, record.offset()),
-            Some(Step::End) => self.end_refill(settings, record, now, id),
-            Some(Step::Truncate) | None => {}
-        }
-    }
-
     /// The offset of the announcement that began the unfinished refill, while no closed file has its mark.
     fn unwritten_refill_offset(&self) -> Option<i64> {
         let position = self.unfinished_refill()?;
 
-        let is_in_closed_file = self.closed.iter().any(|closed| closed.refill == Some(position));
+        let is_in_closed_file = self.closed.iter().any(|closed| closed.refill == Some(position) && !closed.is_notice);
         let is_in_complete_file = self.stamp.as_ref().is_some_and(|stamp| stamp.has_file_from(position));
         (!is_in_closed_file && !is_in_complete_file).then(|| position.saturating_sub(self.name_base()))
     }
@@ -283,57 +293,6 @@ impl Partition {
         let refills = self.refills.as_ref().filter(|_| self.chain.is_some());
         if let Some((Stamp { refill, .. }, refills)) = self.stamp.as_mut().zip(refills) {
             *refill = refills.unfinished;
-        }
-    }
-
-    fn begin_refill(&mut self, settings: &Settings, offset: i64) {
-        self.arrive_at(settings, offset);
-
-        // A replay closes these files before it reaches the announcement. They must have the same bytes then, so they
-        // get no mark now.
-        let position = offset.saturating_add(self.name_base());
-        if self.unfinished_refill().is_none_or(|known| position < known) {
-            self.close_early();
-        }
-
-        self.skip(offset, Some(Step::Begin));
-    }
-
-    /// Closes the files, so that views need not wait for a rotation.
-    fn end_refill(&mut self, settings: &Settings, marker: RecordRef<'_>, now: i64, id: &mut u64) {
-        let offset = marker.offset();
-        self.arrive_at(settings, offset);
-
-        // If no file makes a view stop, none has to end that. In a table without rows, it would lack the key's columns.
-        let has_no_rows = self.open.records == 0 && self.unwritten_refill_offset().is_some();
-        let is_published = self.published.as_ref().is_some_and(|published| offset < published.end_offset());
-        if is_published || has_no_rows || self.unfinished_refill().is_none() {
-            return self.skip(offset, Some(Step::End));
-        }
-
-        if self.plan.is_empty() && self.follows_restore(offset) {
-            self.close_open(offset);
-        }
-        if self.open.records == 0 {
-            let name = self.end_file_name(marker);
-            let file = self.new_file(settings, marker, name, false, id);
-            self.open = Open { files: vec![file], records: 1, start: offset, began: now, ..Open::default() };
-        }
-
-        self.open.end = offset + 1;
-        self.apply(Step::End, offset);
-        self.close_early();
-    }
-
-    /// The marker has no values by which to partition it, so its file goes into the directory of the previous one.
-    fn end_file_name(&self, marker: RecordRef<'_>) -> Arc<str> {
-        let start = marker.offset().saturating_add(self.name_base());
-        let name = self.layout.name(marker, "", start, marker.timestamp());
-
-        let previous = self.previous_file().unwrap_or_default();
-        match previous.rsplit_once('/').zip(name.rsplit_once('/')) {
-            Some(((directory, _), (_, file))) => format!("{directory}/{file}").into(),
-            None => name,
         }
     }
 
@@ -425,8 +384,10 @@ impl Partition {
         let room = self.room_for_records(&settings.rotation);
         let planned_end = self.plan.front().map_or(i64::MAX, |boundary| boundary.end);
         let Some(columnar) = &mut self.columnar else { return 0 };
-        let is_plain =
-            |record: RecordRef<'_>| self.refills.as_ref().is_none_or(|refills| refills.step(record).is_none());
+        let is_plain = |record: RecordRef<'_>| {
+            self.refills.as_ref().is_none_or(|refills| refills.step(record).is_none())
+                && self.tracker.as_ref().is_none_or(|tracker| tracker.is_ordinary(record))
+        };
         let file = &mut self.open.files[index];
 
         let mut count = 0_usize;
@@ -592,6 +553,7 @@ impl Partition {
             footer_bytes: 0,
             is_inferred: false,
             columns: None,
+            period: Arc::clone(&self.period),
             role: Role::Live,
             nullable_keys: admits_null_keys(record),
             has_key: false,
@@ -658,7 +620,8 @@ impl Partition {
 
     fn push_closed(&mut self, boundary: Boundary, mut files: Vec<OpenFile>, stage: Stage) {
         let previous = self.previous_file();
-        if let Some(refills) = &mut self.refills {
+        let is_notice = files.first().is_some_and(|file| file.role.is_notice());
+        if let Some(refills) = self.refills.as_mut().filter(|_| !is_notice) {
             let (others, last) = refills.close(previous);
 
             let mut with_values = files.iter_mut().rev().filter(|file| !file.tombstones);
@@ -670,17 +633,33 @@ impl Partition {
 
         let last_name =
             files.iter().rfind(|file| !file.tombstones).map(|file| (Arc::clone(&file.name), file.origin.start));
-        self.closed.push_back(Closed { boundary, files, last_name, refill: self.unfinished_refill(), stage });
+        self.closed.push_back(Closed {
+            boundary,
+            files,
+            last_name,
+            refill: self.unfinished_refill(),
+            is_notice,
+            stage,
+        });
     }
 
-    /// Whether a boundary is waiting for a commit.
-    pub(super) fn has_new_boundary(&self) -> bool {
-        self.closed.iter().any(|closed| matches!(closed.stage, Stage::Decided))
+    /// Whether a boundary or a changed history is waiting for a commit. The write of a history requests the next one itself.
+    pub(super) fn needs_commit(&self) -> bool {
+        let has_new_boundary = self.closed.iter().any(|closed| matches!(closed.stage, Stage::Decided));
+        (has_new_boundary && !self.awaits_history) || self.tracker.as_ref().is_some_and(Tracker::is_changed)
+    }
+
+    /// Leaves the partition out of a commit, because the target lacks its history.
+    pub(super) fn withhold_position(&mut self) {
+        self.awaits_history = true;
+        self.offered = None;
     }
 
     /// Whether the offset can move past complete files.
     pub(super) fn has_new_files(&self) -> bool {
-        matches!(self.closed.front(), Some(Closed { stage: Stage::Released(left), .. }) if left.load(Ordering::Acquire) == 0)
+        let is_complete =
+            |closed: &Closed| matches!(&closed.stage, Stage::Released(left) if left.load(Ordering::Acquire) == 0);
+        !self.awaits_history && self.closed.front().is_some_and(is_complete)
     }
 
     /// The group's offset.
@@ -691,6 +670,7 @@ impl Partition {
     /// The offset below which all records are in complete files. `consumed` is the next offset after the last put.
     pub(super) fn complete_below(&mut self, consumed: i64, now: i64) -> i64 {
         self.consumed = consumed;
+        self.awaits_history = false;
         self.reach(consumed);
         while let Some(Closed { boundary, last_name, refill, stage: Stage::Released(left), .. }) = self.closed.front()
             && left.load(Ordering::Acquire) == 0

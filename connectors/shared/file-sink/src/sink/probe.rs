@@ -1,6 +1,6 @@
 //! Finds out whether a task reaches its target, even if it has no record to write (invariant 11).
 
-use super::{CatalogError, writers::WriterContext};
+use super::{CatalogError, target::MAX_RECORD_BYTES, writers::WriterContext};
 use levada_connector_api::{ConnectorError, Result};
 use std::{
     sync::Arc,
@@ -54,7 +54,7 @@ impl Drop for Probe {
 }
 
 fn attempt(shared: &WriterContext) -> Result<()> {
-    match shared.target.catalog().map(|catalog| catalog.read_record(NAME)) {
+    match shared.target.catalog().map(|catalog| catalog.read_record(NAME, MAX_RECORD_BYTES)) {
         Some(Err(CatalogError::Failed(error))) => Err(error),
         // The target has accepted the credentials of a sink that may only write.
         Some(Ok(_) | Err(CatalogError::Denied)) | None => Ok(()),

@@ -33,6 +33,8 @@ pub(super) enum Role {
     Unfinished(i64),
     /// It ends a refill, so it is written even without rows.
     Last(Template),
+    /// It has no rows, and only says that saved views are outdated. The position is that of the previous file's refill.
+    Notice(Template, Option<i64>),
 }
 
 /// Where a file without rows gets its columns.
@@ -47,6 +49,10 @@ pub(super) struct Template {
 impl Role {
     pub(super) fn unfinished(&self) -> Option<i64> {
         if let Self::Unfinished(position) = self { Some(*position) } else { None }
+    }
+
+    pub(super) fn is_notice(&self) -> bool {
+        matches!(self, Self::Notice(..))
     }
 }
 
@@ -99,6 +105,10 @@ impl Refills {
         self.skip(step, position);
     }
 
+    pub(super) fn template(&self, previous: Option<String>) -> Template {
+        Template { previous, fallback: self.columns.schema() }
+    }
+
     /// The roles of the open files, which are closed now: that of all but the last, and that of the last.
     pub(super) fn close(&mut self, previous: Option<String>) -> (Role, Role) {
         let ended = self.ended.take();
@@ -106,7 +116,7 @@ impl Refills {
 
         let last = match (self.unfinished, ended) {
             (Some(position), _) => Role::Unfinished(position),
-            (None, Some(_)) => Role::Last(Template { previous, fallback: self.columns.schema() }),
+            (None, Some(_)) => Role::Last(self.template(previous)),
             (None, None) => Role::Live,
         };
         (others, last)

@@ -1,6 +1,6 @@
 //! The stored formats by which a sink recognizes its target: the target record, and the stamp on each committed offset.
 
-use super::chain::Tail;
+use super::{chain::Tail, descriptions::Summary};
 use levada_connector_api::inventory::CompletedFile;
 use serde::{Deserialize, Serialize};
 
@@ -93,6 +93,9 @@ pub(super) struct Stamp {
     /// See [`super::refill::Refills::unfinished`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refill: Option<i64>,
+    /// What the target has stored about the table's columns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<Summary>,
     /// The partition's newest file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_file: Option<CompletedFile>,

@@ -4,8 +4,8 @@ use super::{ColumnStore, Existing, NameRange, Origin, Range, writers::WriterCont
 use levada_connector_api::{Bytes, ConnectorError, ErrorKind, Result};
 use std::{ops::ControlFlow, sync::atomic::Ordering, thread, time::Duration};
 
-/// The most bytes that are read of a target record (invariant 9).
-pub const MAX_RECORD_BYTES: u64 = 2560;
+/// The most bytes that are read of a target record, apart from a history (invariant 9).
+pub(super) const MAX_RECORD_BYTES: u64 = 2560;
 
 /// The storage that holds the files. Its errors fail the task, so it retries transient errors itself, with
 /// [`RetryPolicy`].
@@ -44,8 +44,8 @@ pub trait Catalog {
         None
     }
 
-    /// Reads at most [`MAX_RECORD_BYTES`] of a target record.
-    fn read_record(&self, name: &str) -> Result<StoredRecord<Vec<u8>>, CatalogError>;
+    /// Reads at most `max_bytes` of a target record.
+    fn read_record(&self, name: &str, max_bytes: u64) -> Result<StoredRecord<Vec<u8>>, CatalogError>;
 
     /// Replaces a target record atomically and durably.
     fn write_record(&self, name: &str, content: &[u8]) -> Result<(), CatalogError>;

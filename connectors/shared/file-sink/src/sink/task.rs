@@ -4,7 +4,7 @@ pub(super) mod preview;
 
 use super::{
     Nulls, Settings, Target,
-    announcements::{is_announcement, is_unmarked_announcement},
+    announcements::is_announcement,
     consumed::Consumed,
     early_groups::FooterBudget,
     ledger::{Folders, Ledger},
@@ -332,8 +332,7 @@ impl Running {
             let Some(&first) = records.first() else { continue };
             let place = partition_of(first);
 
-            let has_no_effect = self.is_change_log && records.iter().copied().all(is_unmarked_announcement);
-            if self.stopped.contains_key(&place) || (has_no_effect && ledger.can_await_row(&place)) {
+            if self.stopped.contains_key(&place) {
                 continue;
             }
 
@@ -395,7 +394,7 @@ impl Running {
             let mut tombstone = None;
             if record.value().is_null() {
                 if self.is_change_log && is_announcement(record) {
-                    partition.follow_mark(&self.settings, record, now, &mut self.last_file);
+                    partition.follow_announcement(&self.settings, record, now, &mut self.last_file);
                     return Ok(0);
                 }
 
@@ -484,15 +483,25 @@ impl Running {
             let Some(next) = self.consumed.get(place).or(idle) else { continue };
 
             let taken = self.stopped.get(place).map_or(next, |rejected| next.min(*rejected));
-            let complete_below = partition.complete_below(taken, now());
-            if let Some(ledger) = &mut self.ledger
-                && let Err(error) = ledger.advance(partition, complete_below, &self.writers)
-            {
+            let mut stop_table = |error: ConnectorError| {
                 if error.kind == ErrorKind::Retriable {
                     return Err(error);
                 }
                 self.context.stop_table(place, taken, error)?;
                 self.stopped.insert(place.clone(), taken);
+                Ok(())
+            };
+
+            let has_history =
+                self.ledger.as_mut().map_or(Ok(true), |ledger| ledger.store_history(partition, &self.writers));
+            if !has_history.or_else(|error| stop_table(error).map(|()| false))? {
+                partition.withhold_position();
+                continue;
+            }
+
+            let complete_below = partition.complete_below(taken, now());
+            if let Some(ledger) = &mut self.ledger {
+                ledger.advance(partition, complete_below, &self.writers).or_else(stop_table)?;
             }
 
             if let Some((offset, metadata)) = partition.pre_commit(complete_below) {
@@ -507,7 +516,7 @@ impl Running {
     /// Passes files whose boundary is committed to the writer threads, and requests a commit if one is due.
     fn release(&mut self) {
         self.hand_over();
-        if self.partitions.changed_mut().any(|partition| partition.has_new_boundary()) {
+        if self.partitions.changed_mut().any(|partition| partition.needs_commit()) {
             self.context.request_commit();
         } else if self.partitions.changed_mut().any(|partition| partition.has_new_files()) {
             // No writer thread reports a boundary that has no file.

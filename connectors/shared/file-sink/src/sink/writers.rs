@@ -12,6 +12,7 @@ use super::{
     column_log::ColumnLog,
     completions::Completions,
     content::Rows,
+    descriptions::Period,
     end_file,
     inference::{FileColumns, needs_further_columns},
     missing_bucket::{BUCKET, MissingBucket},
@@ -34,6 +35,7 @@ use levada_formats::{
     Datum, FileEncoder, Format, FormatError,
     typing::{Columns, RowBuilder},
 };
+use levada_table_format::records::OUTDATED_KEY;
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::{
@@ -111,6 +113,7 @@ struct Job {
     is_wide: bool,
     /// The topic and the columns of a schemaless file.
     inferred: Option<(Arc<str>, FileColumns)>,
+    period: Arc<Period>,
     role: Role,
     end: End,
 }
@@ -378,6 +381,7 @@ impl Writers {
             batch,
             is_wide: file.batch.is_wide(),
             inferred: file.columns.clone().map(|columns| (Arc::clone(&file.topic), columns)),
+            period: Arc::clone(&file.period),
             role: file.role.clone(),
             end,
         };
@@ -447,7 +451,7 @@ impl Written {
         self.output.write(&mut self.bytes, retry_policy)
     }
 
-    /// A file without records is not created, unless it ends a refill.
+    /// A file without records is not created, unless it is an [`end_file`].
     fn finish(mut self, range: Range, turn: &mut Turn<'_>, retry_policy: &RetryPolicy<'_>) -> Result<()> {
         if let Some(keys) = &mut self.keys {
             keys.finish(&mut self.encoder, &mut self.bytes)?;
@@ -543,6 +547,7 @@ impl Worker {
         let mut files = files.inspect_err(|_| shared.pool.give(bytes))?;
         let retry_policy = RetryPolicy { shared: &shared, thread: self.number };
         let mut turn = shared.turns.take(job.is_wide);
+        let mut renamer = job.period.renamer();
         let mut written = job.batch.each(|chunk| {
             let unsent_before = unsent_bytes(&files);
             match chunk {
@@ -550,6 +555,10 @@ impl Worker {
                     for mut record in records {
                         if let Some((_, FileColumns::Shared(_, texts))) = &job.inferred {
                             record = texts.trim(record);
+                        }
+                        // The task has dropped its copy by now, so the row is not copied.
+                        if let Some(renamer) = &mut renamer {
+                            renamer.apply(&mut record);
                         }
                         self.add(kinds, &mut files, builder.as_deref(), &record)?;
                     }
@@ -585,17 +594,27 @@ impl Worker {
         if let Some((chain, values)) = chain.zip(files.first_mut())
             && !job.tombstones
         {
+            let mut footer =
+                Vec::from_iter(job.period.outdated_at.map(|position| (OUTDATED_KEY, position.to_string())));
+
             if values.encoder.written() > 0 {
                 let link = chain.append(job.origin.start, range.last, range.read_end_offset.is_some());
                 range.link = link.map(|link| link.in_refill(job.role.unfinished()));
-                if let Some(link) = range.link {
-                    values.encoder.add_to_footer(LINK_KEY, link.encode());
+                footer.extend(range.link.map(|link| (LINK_KEY, link.encode())));
+                for (key, value) in footer {
+                    values.encoder.add_to_footer(key, value);
                 }
             } else if let Role::Last(template) = &job.role {
                 let link = chain.link_without_rows(job.origin.start);
-                values.bytes = end_file::encode(template, link, &retry_policy)?;
+                footer.push((LINK_KEY, link.encode()));
+                values.bytes = end_file::encode(template, footer, &retry_policy)?;
                 values.is_end_file = true;
                 range.link = Some(link);
+            } else if let Role::Notice(template, refill) = &job.role {
+                // To a view, a link in the footer of a file without rows would end a refill. Only the next sink needs one.
+                values.bytes = end_file::encode(template, footer, &retry_policy)?;
+                values.is_end_file = true;
+                range.link = Some(chain.link_without_rows(job.origin.start).in_refill(*refill));
             }
         }
 

@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 const MAX_DESCRIPTIONS: usize = 64;
 const MAX_BYTES: usize = 512 << 10;
 
+/// The key in a Parquet file's footer that has [`Descriptions::outdated_by`] its rows, as a decimal number.
+pub const OUTDATED_KEY: &str = "levada.outdated";
+
 declare_extensions! {
     /// A sink task repeats what its target has stored about `topic`, so that any worker can print its views. The topic is
     /// the one that the sink reads, before its routing.
@@ -138,8 +141,15 @@ impl Descriptions {
     /// The offset of the last description at which saved views began to be wrong. A view that was printed for an earlier
     /// description must fail. Stored names count as they are now, so this does not show that a sink has renamed one in place.
     pub fn outdated_at(&self) -> Option<i64> {
-        let last = self.list.iter().enumerate().rfind(|(index, _)| self.outdates_views(*index));
-        last.map(|(_, stored)| stored.offset).or(self.trimmed_outdated_at)
+        self.outdated_by(i64::MAX)
+    }
+
+    /// What [`Self::outdated_at`] was at the record with this offset.
+    pub fn outdated_by(&self, offset: i64) -> Option<i64> {
+        let mut list = self.list.iter().enumerate();
+        let last = list.rfind(|(index, stored)| stored.offset <= offset && self.outdates_views(*index));
+
+        last.map(|(_, stored)| stored.offset).or(self.trimmed_outdated_at.filter(|at| *at <= offset))
     }
 
     /// The index in `list` of the description at which the table's past begins. No earlier state may be shown. `None` if no
@@ -345,7 +355,7 @@ mod tests {
 
         let mut descriptions = changed(|next| *next = table(&[(1, "id"), (2, "total")]));
         descriptions.list[1].columns[1].stored_as = "total".to_owned();
-        assert_eq!(descriptions.outdated_at(), Some(10));
+        assert_eq!([9, 10].map(|offset| descriptions.outdated_by(offset)), [None, Some(10)]);
     }
 
     #[test]
@@ -374,7 +384,7 @@ mod tests {
 
     #[test]
     fn trimming_moves_the_past_and_keeps_views_outdated() {
-        let renames = (0..MAX_DESCRIPTIONS + 1).map(|count| table(&[(1, &format!("id{count}"))]));
+        let renames = (0..=MAX_DESCRIPTIONS).map(|count| table(&[(1, &format!("id{count}"))]));
         let descriptions = stored([orders()].into_iter().chain(renames));
 
         assert_eq!(descriptions.list.len(), MAX_DESCRIPTIONS);

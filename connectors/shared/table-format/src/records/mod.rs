@@ -31,7 +31,7 @@ pub use constants::Constants;
 pub use declared::{DeclaredType, Family, Partition};
 pub use delete_limit::{DeleteLimit, TooManyDeletes};
 pub use description::{ColumnDescription, Description, MaskKind, counterpart};
-pub use descriptions::{Descriptions, ReportDescriptions, StoredColumn, StoredDescription};
+pub use descriptions::{Descriptions, OUTDATED_KEY, ReportDescriptions, StoredColumn, StoredDescription};
 pub use distinct_rows::DistinctRows;
 pub use earlier_events::{Conversion, EarlierEvents, PastStart};
 pub use event::{is_repair, is_snapshot, operation};

@@ -2,6 +2,7 @@
 
 use super::{
     decision::{Facts, Start},
+    histories,
     replaced_root::{self, Root},
     reports,
     sink::Sink,
@@ -12,6 +13,7 @@ use crate::{
     sink::{
         Author, Catalog, CatalogError, StoredRecord,
         chain::Tail,
+        descriptions::History,
         published::Published,
         stamp::{Incomplete, Stamp, TargetRecord},
     },
@@ -28,6 +30,8 @@ pub(super) struct First {
     pub offset: i64,
     /// Whether it is a truncation, or an announcement that directly precedes one.
     pub is_truncation: bool,
+    /// Whether only announcements have come so far, so that a truncation may still follow them.
+    pub awaits_row: bool,
     /// Whether a source with `preset=table` keeps its row current.
     pub is_owned: bool,
 }
@@ -49,9 +53,20 @@ pub(super) struct Admission {
 /// The result of an admission.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    Admitted(Box<Stamp>, Published),
+    Admitted(Box<Admitted>),
     /// The partition waits for the user, or for its target to return.
     Blocked,
+}
+
+/// How an admitted partition continues.
+#[derive(Debug, Default)]
+pub(super) struct Admitted {
+    pub stamp: Stamp,
+    pub published: Published,
+    /// Set for a change log.
+    pub history: Option<History>,
+    /// A new gap that need not be reported if a truncation follows before the next commit.
+    pub withheld_gap: Option<Diagnostic>,
 }
 
 impl Admission {
@@ -89,6 +104,7 @@ impl Admission {
             end = permitted(self.survey(catalog).end(from), found)?.flatten();
         }
 
+        let mut admitted = Admitted::default();
         if let Some(folders) = &self.sink.folders {
             let stored = permitted(folders.read(catalog, &self.place), found)?.unwrap_or(StoredRecord::Removed);
             let own = self.own_record(folders.location(&catalog.root()));
@@ -106,7 +122,8 @@ impl Admission {
 
             // The table is already being read again, as after a new snapshot.
             let begins_with_truncation = self.first.as_ref().is_some_and(|first| first.is_truncation);
-            if begins_with_truncation && next.record.id == own.id && !next.is_behind {
+            let is_renewed = next.record.id == own.id && !next.is_behind;
+            if begins_with_truncation && is_renewed {
                 next.record.incomplete = None;
             }
 
@@ -126,7 +143,15 @@ impl Admission {
                 permitted(folders.write(catalog, &self.place, &next.record), found)?;
             }
 
-            found.extend(reports::incomplete(&self.place.topic, &next.record));
+            // A late start may begin within a read, so it is reported at once.
+            let gap = reports::incomplete(&self.place.topic, &next.record);
+            if is_renewed && !stamp.is_trimmed && self.first.as_ref().is_some_and(|first| first.awaits_row) {
+                admitted.withheld_gap = gap;
+            } else {
+                found.extend(gap);
+            }
+
+            admitted.history = Some(histories::load(self, folders, &next.record, catalog, context, found)?);
             stamp.is_behind |= next.is_behind;
             stamp.record = Some(next.record);
         }
@@ -137,7 +162,7 @@ impl Admission {
         }
 
         let Some(mut end) = end.filter(|end| stamp.is_behind && end.last.base == stamp.base()) else {
-            return Ok(Outcome::Admitted(Box::new(stamp), Published::default()));
+            return Ok(Outcome::Admitted(Box::new(Admitted { stamp, ..admitted })));
         };
 
         let last_file = match end.link {
@@ -160,7 +185,7 @@ impl Admission {
         if end.is_uncertain {
             found.push(reports::repeated(&self.place.topic, end.last));
         }
-        Ok(Outcome::Admitted(Box::new(stamp), end.published))
+        Ok(Outcome::Admitted(Box::new(Admitted { stamp, published: end.published, ..admitted })))
     }
 
     /// Where an earlier sink has left off, if the target proves that. It stands in for the first record of a new sink.
@@ -182,7 +207,7 @@ impl Admission {
         let offset = end
             .filter(|end| end.last.has_known_end && end.last.base == record.base)
             .and_then(|end| end.read_end_offset);
-        Ok(offset.map(|offset| First { topic, offset, is_truncation: false, is_owned: false }))
+        Ok(offset.map(|offset| First { topic, offset, is_truncation: false, awaits_row: false, is_owned: false }))
     }
 
     /// Whether the cluster has been restored since the folder was last admitted.

@@ -1,7 +1,7 @@
 //! States where a table's files end, if the last one does not. The metadata of a multipart object precedes its records,
 //! and releases up to 0.3.0 stored only a file's last record.
 
-use crate::sink::{Author, Catalog, CatalogError, Existing, Range, StoredRecord};
+use crate::sink::{Author, Catalog, CatalogError, Existing, Range, StoredRecord, target::MAX_RECORD_BYTES};
 use serde::{Deserialize, Serialize};
 
 /// It has no effect once another file is the last one, so it is never removed. It is a stored format.
@@ -18,7 +18,7 @@ pub(super) struct EndRecord {
 
 impl EndRecord {
     pub(super) fn read(catalog: &dyn Catalog, name: &str) -> Result<Option<Self>, CatalogError> {
-        let StoredRecord::Found(bytes) = catalog.read_record(name)? else { return Ok(None) };
+        let StoredRecord::Found(bytes) = catalog.read_record(name, MAX_RECORD_BYTES)? else { return Ok(None) };
         Ok(serde_json::from_slice(&bytes).ok())
     }
 

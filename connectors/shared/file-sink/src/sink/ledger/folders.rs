@@ -1,6 +1,6 @@
 //! Where a sink with `preset=changes` keeps its target records, and which other configurations share them.
 
-use crate::sink::{Catalog, CatalogError, Settings, StoredRecord, stamp::TargetRecord};
+use crate::sink::{Catalog, CatalogError, Settings, StoredRecord, stamp::TargetRecord, target::MAX_RECORD_BYTES};
 use const_fnv1a_hash::{fnv1a_hash_str_32, fnv1a_hash_str_64};
 use levada_connector_api::{Config, OffsetChange, Preset, Result, TopicPartition};
 use std::{collections::BTreeSet, ops::ControlFlow};
@@ -137,6 +137,11 @@ impl Folders {
         format!("{}/end", self.directory(place))
     }
 
+    /// The name of a partition's [history](crate::sink::descriptions).
+    pub(in crate::sink) fn history_name(&self, place: &TopicPartition) -> String {
+        format!("{}/descriptions", self.directory(place))
+    }
+
     fn record_name(&self, place: &TopicPartition) -> String {
         format!("{}/{RECORD}", self.directory(place))
     }
@@ -147,7 +152,7 @@ impl Folders {
 }
 
 fn read_named(catalog: &dyn Catalog, name: &str) -> Result<StoredRecord<TargetRecord>, CatalogError> {
-    Ok(match catalog.read_record(name)? {
+    Ok(match catalog.read_record(name, MAX_RECORD_BYTES)? {
         // The offsets have a copy of a damaged record.
         StoredRecord::Found(bytes) => serde_json::from_slice(&bytes).map_or(StoredRecord::Removed, StoredRecord::Found),
         StoredRecord::Removed => StoredRecord::Removed,

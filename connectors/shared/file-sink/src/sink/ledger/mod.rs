@@ -2,6 +2,7 @@
 //!
 //! [`tracker`] holds each partition's state in the task, and runs an [`admission`] on a writer thread. That reads the
 //! target record, finds where the files end ([`survey`]), and applies the rules of [`decision`].
+//! The table's [`histories`] are read with it, and written before the offset passes their last change.
 //! `docs/adr/0025-file-targets.md` gives the reasons.
 
 mod admission;
@@ -10,6 +11,7 @@ mod decision;
 mod end_record;
 mod folders;
 mod forecast;
+mod histories;
 mod replaced_root;
 mod reports;
 mod sink;

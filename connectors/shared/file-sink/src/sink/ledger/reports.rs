@@ -3,12 +3,36 @@
 use super::{decision::Mismatch, survey::LastFile};
 use crate::{
     kinds::{REPEATED_RECORDS, TARGET_MISMATCH, TARGET_REPLACED, UNCHECKED_TARGET},
-    sink::stamp::{Incomplete, TargetRecord},
+    sink::{
+        descriptions::History,
+        stamp::{Incomplete, TargetRecord},
+    },
 };
 use levada_connector_api::{
     Diagnostic, DiagnosticKind,
     cluster::{Cluster, with_empty_start},
 };
+
+/// What the occurrence of an [`unfollowed_column`] begins with.
+const UNFOLLOWED_COLUMN: &str = "unfollowed_column:";
+
+pub(super) fn unfollowed_column(topic: &str, history: &History) -> Option<Diagnostic> {
+    // No source can read a gone table again.
+    let is_gone = history.descriptions.last().is_some_and(|last| last.description.is_gone);
+    let position = history.gap.filter(|_| !is_gone)?;
+
+    let report = Diagnostic::degraded(format!(
+        "the files of topic {topic} may lack values, because a column cannot keep its name in them; a resynchronization \
+         gives all columns their present names"
+    ));
+
+    let gap = report.with_kind(DiagnosticKind::INCOMPLETE_FILES).with_topic(topic);
+    Some(gap.observed(format!("{UNFOLLOWED_COLUMN}{position}")))
+}
+
+pub(super) fn is_unfollowed_column(report: &Diagnostic) -> bool {
+    report.occurrence.as_ref().is_some_and(|occurrence| occurrence.starts_with(UNFOLLOWED_COLUMN))
+}
 
 pub(super) fn incomplete(topic: &str, record: &TargetRecord) -> Option<Diagnostic> {
     let (reason, cause) = match record.incomplete? {

@@ -1,10 +1,11 @@
 //! Tracks the admission of each of a task's partitions, and keeps their stamps and target records current.
 
 use super::{
-    admission::{Admission, First, Outcome, permitted},
+    admission::{Admission, Admitted, First, Outcome, permitted},
     bucket_watch,
     end_record::EndRecord,
     folders::Folders,
+    histories,
     replaced_root::{self, Root},
     reports,
     sink::Sink,
@@ -13,6 +14,7 @@ use crate::sink::{
     Author, Settings,
     announcements::{is_announcement, is_unmarked_announcement},
     change_columns::ChangeColumns,
+    descriptions::Tracker,
     partition::Partition,
     published::Published,
     stamp::Stamp,
@@ -20,7 +22,7 @@ use crate::sink::{
 };
 use const_fnv1a_hash::fnv1a_hash_str_64;
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Result, SinkRecord, SinkTaskContext, TopicPartition,
+    Committed, Config, ConnectorError, Diagnostic, Result, SinkRecord, SinkTaskContext, TopicPartition,
     block::RecordRef,
     cluster::{Cluster, TRIMMED},
 };
@@ -57,6 +59,10 @@ struct Entry {
     has_files: bool,
     /// The last offset for which an [`EndRecord`] was considered.
     noted_end: Option<i64>,
+    /// See [`Admitted::withheld_gap`].
+    withheld_gap: Option<Diagnostic>,
+    /// The outcome of the last write of the table's history, until that has succeeded.
+    history_write: Option<Receiver<Result<()>>>,
 }
 
 /// The admissions of one task.
@@ -143,7 +149,15 @@ impl Ledger {
             first: None,
         };
         let has_files = admission.stamp.as_ref().and_then(|stamp| stamp.record.as_ref()).is_some_and(|it| it.has_files);
-        let mut entry = Entry { admission, stage, repair_start: None, has_files, noted_end: None };
+        let mut entry = Entry {
+            admission,
+            stage,
+            repair_start: None,
+            has_files,
+            noted_end: None,
+            withheld_gap: None,
+            history_write: None,
+        };
 
         // An idle table's folder is checked too.
         if is_replaced || (has_folders && has_written) {
@@ -203,15 +217,6 @@ impl Ledger {
         running.any(|(place, entry)| entry.admission.committed.is_some() || has_consumed(place))
     }
 
-    /// Whether a partition's admission can wait for its first row. An empty table then costs no request, and a truncation
-    /// after its announcement still counts as the first record. A late start has to be reported even without a row.
-    pub(in crate::sink) fn can_await_row(&self, place: &TopicPartition) -> bool {
-        self.entries.get(place).is_some_and(|entry| {
-            let is_trimmed = entry.admission.stamp.as_ref().is_some_and(|stamp| stamp.is_trimmed);
-            matches!(entry.stage, Stage::NeedsRecord) && !is_trimmed
-        })
-    }
-
     /// Begins the admission that a partition's next `records` need, unless one is running.
     pub(in crate::sink) fn request(&mut self, place: &TopicPartition, records: &[RecordRef<'_>], writers: &Writers) {
         let Some((entry, &record)) = self.entries.get_mut(place).zip(records.first()) else { return };
@@ -223,7 +228,9 @@ impl Ledger {
                     && record.unpack().headers.iter().any(|header| header.key.as_str() == OWNER_HEADER);
 
                 let topic = Arc::clone(record.topic());
-                entry.admission.first = Some(First { topic, offset: record.offset(), is_truncation, is_owned });
+                let awaits_row = first_row.is_none();
+                entry.admission.first =
+                    Some(First { topic, offset: record.offset(), is_truncation, awaits_row, is_owned });
                 entry.begin(writers);
             }
             Stage::Blocked => entry.begin(writers),
@@ -240,7 +247,7 @@ impl Ledger {
         deadline: Instant,
     ) -> Result<()> {
         while let Some(entry) = self.entries.get_mut(partition.place()) {
-            entry.receive(partition, deadline)?;
+            entry.receive(partition, &self.columns, deadline)?;
             if matches!(entry.stage, Stage::Admitted) {
                 break;
             }
@@ -307,6 +314,31 @@ impl Ledger {
         }
     }
 
+    /// Stores a partition's history if that has changed. Returns whether the target has it. Until then, nothing of the
+    /// partition may be committed.
+    pub(in crate::sink) fn store_history(&mut self, partition: &mut Partition, writers: &Writers) -> Result<bool> {
+        let Some(entry) = self.entries.get_mut(partition.place()) else { return Ok(true) };
+
+        if let Some(encoded) = partition.tracker.as_mut().and_then(Tracker::take_change) {
+            let (sender, outcome) = mpsc::channel();
+            entry.history_write = Some(outcome);
+
+            let place = entry.admission.place.clone();
+            let sink = Arc::clone(&self.sink);
+            writers.inspect(&entry.admission.place, move |catalog, retry_policy| {
+                let _ = sender.send(histories::store(&sink, &place, &encoded, catalog, retry_policy));
+                retry_policy.shared.note_completion();
+            });
+        }
+
+        // After an error, the receiver stays, and so does the offset.
+        if let Some(outcome) = entry.history_write.as_ref().and_then(|outcome| outcome.try_recv().ok()) {
+            outcome?;
+            entry.history_write = None;
+        }
+        Ok(entry.history_write.is_none())
+    }
+
     /// Updates a partition's stamp and target record, now that its records below `complete_below` are in files.
     pub(in crate::sink) fn advance(
         &mut self,
@@ -315,12 +347,20 @@ impl Ledger {
         writers: &Writers,
     ) -> Result<()> {
         let Some(entry) = self.entries.get_mut(partition.place()) else { return Ok(()) };
-        entry.receive(partition, Instant::now())?;
+        entry.receive(partition, &self.columns, Instant::now())?;
         let (Stage::Admitted, Some(stamp)) = (&entry.stage, &mut partition.stamp) else { return Ok(()) };
 
         partition.published.take_if(|published| published.end_offset() <= complete_below);
         stamp.is_behind = partition.published.is_some();
+        stamp.history = partition.tracker.as_ref().and_then(Tracker::summary);
         entry.note_end(stamp, complete_below, writers);
+
+        if let Some(gap) = entry.withheld_gap.take().filter(|_| entry.repair_start.is_none()) {
+            let place = entry.admission.place.clone();
+            writers.inspect(&entry.admission.place, move |_, retry_policy| {
+                retry_policy.shared.report(&place, |found| found.push(gap));
+            });
+        }
 
         let Some((record, folders)) = stamp.record.as_mut().zip(self.sink.folders.as_ref()) else { return Ok(()) };
         let is_repaired = entry.repair_start.take_if(|offset| *offset < complete_below).is_some();
@@ -415,17 +455,22 @@ impl Entry {
     }
 
     /// Applies the outcome of a running admission, if that ends before the deadline.
-    fn receive(&mut self, partition: &mut Partition, deadline: Instant) -> Result<()> {
+    fn receive(&mut self, partition: &mut Partition, columns: &ChangeColumns, deadline: Instant) -> Result<()> {
         let Stage::Running(outcome) = &self.stage else { return Ok(()) };
         let Ok(outcome) = outcome.recv_timeout(deadline.saturating_duration_since(Instant::now())) else {
             return Ok(());
         };
 
         self.stage = Stage::Blocked;
-        if let Outcome::Admitted(stamp, published) = outcome? {
+        if let Outcome::Admitted(admitted) = outcome? {
+            let Admitted { stamp, published, history, withheld_gap } = *admitted;
+            let track = |history| Tracker::new(&history, columns.clone(), stamp.base(), self.admission.committed);
+            partition.tracker = history.map(track);
+            self.withheld_gap = withheld_gap;
+
             let needs_listing = stamp.is_behind && self.admission.first.is_none();
             self.stage = if needs_listing { Stage::NeedsRecord } else { Stage::Admitted };
-            self.admission.stamp = Some(*stamp);
+            self.admission.stamp = Some(stamp);
             partition.stamp.clone_from(&self.admission.stamp);
             partition.inherited_file = published.files.first().map(|file| file.name.clone());
             partition.published = Some(published);

@@ -10,14 +10,19 @@ use super::{
 use crate::{
     native::Rewriter,
     partition::Partitioner,
-    sink::{Content, Field, MissingBucket, WrittenFiles, settings},
+    sink::{
+        Content, Field, Folders, MissingBucket, WrittenFiles,
+        descriptions::{History, MAX_HISTORY_BYTES},
+        settings,
+    },
 };
 use levada_connector_api::{
     Config, ConnectorError, Preset, Result, SinkRecord, TopicPartition,
     verify::{Effect, FileCount, FileCoverage, Layout, LoggedChange, Presence, Row, ScanOptions, TargetCheck, Usage},
 };
 use levada_formats::{DecimalFormat, FormatError, write_json};
-use std::{mem, sync::Arc};
+use levada_table_format::records::Descriptions;
+use std::{collections::HashMap, mem, sync::Arc};
 
 /// A longer listing is read in parts of this many files (invariant 9).
 const MAX_LISTED: usize = 200_000;
@@ -33,6 +38,8 @@ pub fn verifier(
     let (format, rewriter) = row_form(&settings, config)?;
     Ok(Box::new(Verifier {
         files,
+        folders: Folders::of(&settings, config),
+        original_topics: HashMap::new(),
         naming: settings.layout,
         format,
         rewriter,
@@ -75,6 +82,9 @@ fn is_bare_value(content: &Content) -> bool {
 
 struct Verifier {
     files: Box<dyn StoredFiles>,
+    folders: Option<Folders>,
+    /// The topics that the sink reads, by the other names to which it routes them.
+    original_topics: HashMap<Arc<str>, Arc<str>>,
     naming: settings::Layout,
     format: RowFormat,
     rewriter: Rewriter,
@@ -89,6 +99,12 @@ struct Verifier {
 
 impl Verifier {
     fn effect(&mut self, record: &SinkRecord) -> Effect {
+        if let Some(original) = &record.original_topic
+            && !self.original_topics.contains_key(&record.topic)
+        {
+            self.original_topics.insert(Arc::clone(&record.topic), Arc::clone(original));
+        }
+
         match self.changes.of(&record.topic, record) {
             RecordedChange::Table(effect) => effect,
             RecordedChange::Row { layout, effect } => match self.row(record, &layout) {
@@ -96,6 +112,20 @@ impl Verifier {
                 Err(error) => Effect::Rejected(Some(layout), error.to_string()),
             },
         }
+    }
+
+    /// What the target has stored about the columns of a table, which is named after its routed topic.
+    fn descriptions(&mut self, table: &str) -> Result<Descriptions> {
+        let Some(folders) = &self.folders else { return Ok(Descriptions::default()) };
+        let topic = self.original_topics.get(table).cloned().unwrap_or_else(|| table.into());
+
+        let name = folders.history_name(&TopicPartition { topic, partition: 0 });
+        let stored = self.files.target_record(&name, MAX_HISTORY_BYTES)?;
+        if self.files.is_remote() {
+            self.usage.add(Usage::new(stored.as_ref().map_or(0, |bytes| bytes.len() as u64), 1));
+        }
+
+        Ok(stored.and_then(|bytes| History::decode(&bytes)).unwrap_or_default().descriptions)
     }
 
     /// The values that a file would have for a record.
@@ -216,11 +246,13 @@ impl TargetCheck for Verifier {
         _page_rows: usize,
         each: &mut dyn FnMut(i64, LoggedChange<'_>) -> Result<()>,
     ) -> Result<()> {
+        let descriptions = self.descriptions(&layout.table)?;
         let mut scan = Scan {
             files: &*self.files,
             format: self.format,
             added: &self.changes.added,
             columns: &layout.columns,
+            descriptions: &descriptions,
             names: WrittenFiles::new(&self.naming),
             is_sequential: matches!(self.naming, settings::Layout::Directories { partitioner: Partitioner::Flat, .. }),
             changes: StoredChanges::new(layout, each),

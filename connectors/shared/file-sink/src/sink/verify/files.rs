@@ -29,6 +29,9 @@ pub trait StoredFiles: Send + Sync {
     /// Opens a file. The error is retriable if it has disappeared since the listing.
     fn open_file(&self, file: &StoredFile) -> Result<File>;
 
+    /// Reads at most `max_bytes` of a target record. `None` if there is none.
+    fn target_record(&self, name: &str, max_bytes: u64) -> Result<Option<Vec<u8>>>;
+
     /// Whether opening a file downloads it.
     fn is_remote(&self) -> bool;
 

@@ -8,6 +8,7 @@ mod changes;
 mod check;
 mod files;
 mod links;
+mod periods;
 mod rows;
 mod scan;
 mod shape;

@@ -94,6 +94,8 @@ impl<'a> Fields<'a> {
 /// Picks the same columns from many rows.
 pub(super) struct Picker {
     columns: Vec<Column>,
+    /// The name of each column in the rows, if they have it.
+    names: Vec<Option<String>>,
     /// The schema of the last typed row.
     schema: Option<Arc<Schema>>,
     /// The index and the form of each column's field in that schema.
@@ -103,7 +105,12 @@ pub(super) struct Picker {
 
 impl Picker {
     pub(super) fn new(columns: &[Column]) -> Self {
-        Self { columns: columns.to_vec(), schema: None, plan: Vec::new(), scratch: String::new() }
+        Self::named(columns, columns.iter().map(|column| Some(column.name.clone())).collect())
+    }
+
+    /// For rows that have the columns under these names.
+    pub(super) fn named(columns: &[Column], names: Vec<Option<String>>) -> Self {
+        Self { columns: columns.to_vec(), names, schema: None, plan: Vec::new(), scratch: String::new() }
     }
 
     /// Replaces the cells of `row` by the values of its columns. A missing one is null, as in a query.
@@ -112,8 +119,9 @@ impl Picker {
         match from {
             Fields::Typed(fields) => self.pick_typed(fields, row),
             Fields::Json(members) => {
-                for column in &self.columns {
-                    cells::push_json(&column.kind, members.get(&column.name).map_or("null", |raw| raw.get()), row);
+                for (column, name) in self.columns.iter().zip(&self.names) {
+                    let member = name.as_ref().and_then(|name| members.get(name));
+                    cells::push_json(&column.kind, member.map_or("null", |raw| raw.get()), row);
                 }
             }
         }
@@ -121,11 +129,11 @@ impl Picker {
 
     fn pick_typed(&mut self, from: &Struct, row: &mut Row) {
         if !self.schema.as_ref().is_some_and(|planned| Arc::ptr_eq(planned, &from.schema)) {
-            let plan = |column: &Column| {
-                let (index, field) = from.schema.field(&column.name)?;
+            let plan = |(column, name): (&Column, &Option<String>)| {
+                let (index, field) = from.schema.field(name.as_deref()?)?;
                 Some((index, Form::of(&column.kind, Some(&field.schema))))
             };
-            self.plan = self.columns.iter().map(plan).collect();
+            self.plan = self.columns.iter().zip(&self.names).map(plan).collect();
             self.schema = Some(Arc::clone(&from.schema));
         }
 

@@ -5,6 +5,7 @@ use super::{
     changes::{Image, StoredChanges},
     files::{MAX_DOWNLOADS, StoredFile, StoredFiles, download_count, open_all, split_by_write_order},
     links::Links,
+    periods::PeriodPickers,
     rows::{Fields, Picker, RowFormat},
     shape::AddedColumns,
 };
@@ -14,6 +15,7 @@ use levada_connector_api::{
     verify::{Cell, Column, FileCoverage, Kind, Row},
 };
 use levada_formats::{FormatError, RecordReader};
+use levada_table_format::records::Descriptions;
 use std::{cmp::Reverse, fs::File, ops::RangeInclusive};
 
 /// One scan of a table.
@@ -21,7 +23,9 @@ pub(super) struct Scan<'a> {
     pub files: &'a dyn StoredFiles,
     pub format: RowFormat,
     pub added: &'a AddedColumns,
+    /// The columns, under their present names.
     pub columns: &'a [Column],
+    pub descriptions: &'a Descriptions,
     pub names: Option<WrittenFiles>,
     /// Whether each file ends before the next one begins. Otherwise only their links show that.
     pub is_sequential: bool,
@@ -144,8 +148,7 @@ impl Scan<'_> {
         let added = self.added;
         let mut heads =
             Picker::new(&[Column::new(&added.operation, Kind::Text), Column::new(&added.offset, Kind::Number)]);
-        let mut own_rows = Picker::new(self.columns);
-        let mut old_rows = Picker::new(self.columns);
+        let mut period: Option<PeriodPickers> = None;
 
         let mut head = Row::default();
         let mut first = i64::MAX;
@@ -157,6 +160,11 @@ impl Scan<'_> {
                 let reason = format!("a row lacks {} or {}", added.operation, added.offset);
                 return Err(unreadable(file, &FormatError::record(reason)));
             };
+
+            // A user may have merged the files of several periods.
+            period.take_if(|period| !period.range.contains(&offset));
+            let PeriodPickers { own_rows, old_rows, .. } =
+                period.get_or_insert_with(|| PeriodPickers::at(self.descriptions, self.columns, offset));
 
             first = first.min(offset);
             last = last.max(offset);
