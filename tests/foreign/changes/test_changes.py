@@ -23,9 +23,9 @@ def test_files_and_objects_equal_the_tables_through_kill9(daemons, database, sto
         rows = ", ".join(f"({n}, {n}.50, {'NULL' if n % 2 else 'DEFAULT'})" for n in ids)
         database.sql(f"INSERT INTO copy.orders (id, price, note) VALUES {rows}")
 
-    def check(table="orders", columns="id, price, note"):
+    def check(table="orders", columns="id, price, note", present=None):
         text, topic = f"concat_ws('|', {columns})", f"shop.copy.{table}"
-        expected = [(row,) for row in database.sql(f"SELECT {text} FROM copy.{table} ORDER BY id").splitlines()]
+        expected = [(row,) for row in database.sql(f"SELECT concat_ws('|', {present or columns}) FROM copy.{table} ORDER BY id").splitlines()]
         eventually(lambda: current_rows(lake / topic, text), expected, worker)
         eventually(lambda: current_rows(download(store, bucket, objects) / topic, text), expected, worker)
 
@@ -51,17 +51,21 @@ def test_files_and_objects_equal_the_tables_through_kill9(daemons, database, sto
     database.sql("ALTER TABLE copy.orders ADD rating int; UPDATE copy.orders SET rating = 4 WHERE id = 2")
     check(columns="id, price, note, rating")
 
+    # The files keep a column's first name, also after a truncation.
+    database.sql("ALTER TABLE copy.orders RENAME COLUMN rating TO stars; UPDATE copy.orders SET stars = 5 WHERE id = 2")
+    check(columns="id, rating", present="id, stars")
+
     database.sql("TRUNCATE copy.orders")
     insert([2, 3, 900])
     database.sql("CREATE TABLE copy.later (id int PRIMARY KEY); INSERT INTO copy.later VALUES (1), (2)")
-    check(columns="id, price, note, rating")
+    check(columns="id, price, note, rating", present="id, price, note, stars")
     check("later", "id")
 
     for directory in (lake, objects):
         assert sorted(path.name for path in directory.glob("*shop*")) == ["shop.copy.later", "shop.copy.orders"]
         changes = duckdb.read_parquet(f"{directory}/shop.copy.orders/*.parquet", union_by_name=True)
         assert changes.columns == ["id", "price", "note", "__op", "__commit_time", "__offset", "rating"]
-        assert dict(changes.aggregate("__op, count(*)").fetchall()) == {"r": 499, "u": 25, "d": 71 + 99, "c": 71 + 2 + 3, "t": 1}
+        assert dict(changes.aggregate("__op, count(*)").fetchall()) == {"r": 499, "u": 26, "d": 71 + 99, "c": 71 + 2 + 3, "t": 1}
         [(first, last)] = changes.aggregate("epoch(min(__commit_time)), epoch(max(__commit_time))").fetchall()
         assert int(began) <= first <= last <= time.time()
     for name in ("shop", "lake", "bucket"):

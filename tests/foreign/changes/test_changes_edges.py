@@ -186,7 +186,7 @@ def test_an_equal_database_copy_does_not_hide_outdated_files(daemons, pg):  # no
     eventually(lambda: "renamed" in pipe.worker.get("/v1/connectors/shop/table-changes").text, True, pipe.worker)
     eventually(are_files_outdated, True, pipe.worker)
     assert cli(pipe.daemon, "resync", "shop").returncode == 0
-    eventually(lambda: current_rows(pipe.directory("t"), "COLUMNS('^(id|m)$')"), [(1, 7), (2, 7)], pipe.worker)
+    eventually(lambda: current_rows(pipe.directory("t"), "id, n"), [(1, 7), (2, 7)], pipe.worker)
     eventually(are_files_outdated, False, pipe.worker)
 
 

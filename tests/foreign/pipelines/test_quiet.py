@@ -63,7 +63,7 @@ def test_ordinary_migrations_leave_no_finding(daemons: Any, pg: postgres.Server)
             pg.sql(f"BEGIN; {migration}; COMMIT")
         wait_until_complete(pipe)
 
-    assert current_rows(pipe.directory("revision"), "object_id, content::text, label") == [("7", '{"a": 1}', "")]
+    assert current_rows(pipe.directory("page_revision"), "page_id, content_json::text, label") == [("7", '{"a": 1}', "")]
     assert current_rows(pipe.directory("document"), "size, title") == [(5, "a")]
     assert current_rows(pipe.directory("permission"), "permission_id") == [(3,)]
     assert current_rows(pipe.directory("upload"), "id") == [(1,)]

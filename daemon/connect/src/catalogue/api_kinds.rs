@@ -21,7 +21,8 @@ levada_connector_api::declare_kinds! {
     DiagnosticKind::GAP, AtRefill;
 
     /// The files of a sink with `preset=changes` may lack rows of a table, because the sink has left out some of its
-    /// changes, or because the topic or the folder was replaced. The worker usually [has the table read
+    /// changes, because the topic or the folder was replaced, or because a column [cannot keep its
+    /// name](change-files.md#renamed-columns). The worker usually [has the table read
     /// again](table-changes.md#repairs-of-change-logs). Otherwise, run the `levada resync` command in the report.
     DiagnosticKind::INCOMPLETE_FILES, AtRefill;
 
