@@ -89,6 +89,7 @@ mod tests {
         let origins = cases.map(|(topic, captured, _)| Origin {
             topic: topic.to_owned(),
             captured: captured.map(|(source, table)| (source.to_owned(), table.to_owned())),
+            named_topic: None,
         });
 
         let entries = of_origins(&Settings::read(&config(keys)).unwrap(), &origins);

@@ -78,8 +78,8 @@ pub(super) fn origins(monitor: &Monitor, sink: &Profile) -> (Vec<Origin>, Vec<Op
     }
 
     let chain = Chain::of(sink);
-    let origin =
-        |topic: &str, captured| Origin { topic: chain.route(topic).unwrap_or_else(|| topic.to_owned()), captured };
+    let route = |topic: &str| chain.route(topic).unwrap_or_else(|| topic.to_owned());
+    let origin = |topic: &str, captured| Origin { topic: route(topic), captured, named_topic: None };
     let of_captured = captured
         .into_values()
         .map(|table| (origin(&table.topic, Some((table.source.clone(), table.table.clone()))), Some(table)));

@@ -28,6 +28,8 @@ pub struct Origin {
     pub topic: String,
     /// The CDC source that writes it, and the table's qualified name there.
     pub captured: Option<(String, String)>,
+    /// The topic that this name would have after the sink's transforms, if the table has kept another one.
+    pub named_topic: Option<String>,
 }
 
 /// A table as the catalog lists it.
