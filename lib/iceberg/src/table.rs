@@ -72,6 +72,12 @@ impl Table {
         self.properties().target_file_bytes().unwrap_or(u64::MAX)
     }
 
+    /// Writes an empty file beside the metadata files, unless it exists. No maintenance deletes it.
+    pub fn write_marker(&self, name: &str) -> Result<(), StorageError> {
+        let location = format!("{}/metadata/{name}", self.metadata.location.trim_end_matches('/'));
+        self.storage.size(&location).map(drop).or_else(|_| self.storage.write(&location, Vec::new().into()))
+    }
+
     /// Fails if the storage would deny a new data file. It creates none.
     pub fn check_writing(&self) -> Result<(), StorageError> {
         self.storage.check_writing(&self.properties().directory(&self.metadata.location, "data"))

@@ -120,6 +120,11 @@ pub enum TableUpdate {
         /// Their ids.
         snapshot_ids: Vec<i64>,
     },
+    /// Removes schemas that are not current, and that no snapshot has.
+    RemoveSchemas {
+        /// Their ids.
+        schema_ids: Vec<i32>,
+    },
     /// Sets table properties.
     SetProperties {
         /// Keys and values.
@@ -385,6 +390,7 @@ impl TableMetadata {
                     next.next_row_id = next.next_row_id.or(next.is_version_3().then_some(0));
                 }
                 TableUpdate::RemoveSnapshots { snapshot_ids } => next.remove_snapshots(snapshot_ids)?,
+                TableUpdate::RemoveSchemas { schema_ids } => next.remove_schemas(schema_ids)?,
                 TableUpdate::SetProperties { updates } => next.properties.extend(updates.clone()),
                 TableUpdate::RemoveProperties { removals } => next.properties.retain(|key, _| !removals.contains(key)),
             }
@@ -421,6 +427,16 @@ impl TableMetadata {
             self.schemas.push(Schema { schema_id, ..schema.clone() });
         }
         Ok(schema_id)
+    }
+
+    fn remove_schemas(&mut self, ids: &[i32]) -> Result<()> {
+        let mut used = self.snapshots.iter().filter_map(|snapshot| snapshot.schema_id).chain([self.current_schema_id]);
+        if let Some(id) = used.find(|id| ids.contains(id)) {
+            return Err(Error::Conflict(format!("schema {id} cannot be removed: it is in use")));
+        }
+
+        self.schemas.retain(|schema| !ids.contains(&schema.schema_id));
+        Ok(())
     }
 
     fn add_spec(&mut self, spec: &PartitionSpec) -> Result<i32> {

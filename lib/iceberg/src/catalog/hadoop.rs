@@ -269,6 +269,16 @@ impl Catalog for HadoopCatalog {
         Err(CatalogError::Conflict(format!("other writers keep changing the table {table}")))
     }
 
+    fn release_table(&self, table: &TableIdent) {
+        if let Ok(location) = self.location(table) {
+            self.last_versions.take(&location);
+        }
+    }
+
+    fn renames_in_place(&self) -> bool {
+        false
+    }
+
     /// Only the metadata moves. It refers to the existing files by their absolute paths, so they stay where they are.
     fn rename_table(&self, from: &TableIdent, to: &TableIdent) -> Result<(), CatalogError> {
         let (source, location) = (self.location(from)?, self.location(to)?);

@@ -73,6 +73,14 @@ pub trait Catalog: Debug + Send + Sync {
     /// Has later commits keep each table's metadata file of this time, and the later ones. A server decides that itself.
     fn keep_versions_since(&self, _time_ms: Option<i64>) {}
 
+    /// Frees what the client keeps about a table that it is not going to use for now.
+    fn release_table(&self, _table: &TableIdent) {}
+
+    /// Whether a renamed table keeps its location and its earlier metadata files.
+    fn renames_in_place(&self) -> bool {
+        true
+    }
+
     /// Gives a table another name, in an existing namespace. If another table has that name, the error is
     /// [`CatalogError::Conflict`].
     ///

@@ -39,6 +39,9 @@ impl Table {
         if options.expire && can_continue {
             step.expire()?;
         }
+        if step.done.expired_snapshots > 0 {
+            step.remove_unused_schemas()?;
+        }
         if options.remove_orphans && can_continue {
             step.remove_orphans()?;
         }

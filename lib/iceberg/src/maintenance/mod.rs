@@ -1,4 +1,4 @@
-//! Keeps a table fast without another engine: rewrites small and mostly deleted files, expires snapshots, and
+//! Keeps a table fast without another engine: rewrites small and mostly deleted files, expires snapshots and schemas, and
 //! removes orphan files.
 //!
 //! Manifests are merged by every commit. A file is deleted in only three cases: the catalog has confirmed the expiry of
@@ -13,6 +13,7 @@ mod orphans;
 mod plan;
 mod retention;
 mod rewrite;
+mod schemas;
 mod step;
 
 pub use deleted_share::DeletedShare;

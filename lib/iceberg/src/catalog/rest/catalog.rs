@@ -230,6 +230,10 @@ impl Catalog for RestCatalog {
         }
     }
 
+    fn release_table(&self, table: &TableIdent) {
+        self.storages.lock().remove(table);
+    }
+
     fn rename_table(&self, from: &TableIdent, to: &TableIdent) -> Result<(), CatalogError> {
         from.check().and(to.check())?;
         let body = json!({"source": identifier(from), "destination": identifier(to)});
