@@ -10,22 +10,6 @@ const NO_TABLE: &str = "no-table";
 const UNAPPLIED: &str = "unapplied=";
 const GONE: &str = "gone=";
 
-/// A source table that was renamed, dropped or excluded.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Gone {
-    /// The offset of its announcement.
-    pub offset: i64,
-    /// The topic that gets all its rows now.
-    pub successor: Option<String>,
-}
-
-impl Gone {
-    fn parse(text: &str) -> Option<Self> {
-        let (offset, successor) = text.split_once(',').map_or((text, None), |(offset, topic)| (offset, Some(topic)));
-        Some(Self { offset: offset.parse().ok()?, successor: successor.map(str::to_owned) })
-    }
-}
-
 /// The facts about one partition.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Announced {
@@ -35,9 +19,10 @@ pub(crate) struct Announced {
     pub first_change_offset: Option<i64>,
     /// Whether the announcements have not created a table.
     pub lacks_table: bool,
-    /// The offset of an announcement whose columns the table could not get. The next task reads it again.
+    /// The offset of an announcement that the table could not store or follow yet. The next task reads it again.
     pub unapplied_offset: Option<i64>,
-    pub gone: Option<Gone>,
+    /// The offset of the announcement that the source table was dropped, excluded or moved to another topic.
+    pub gone: Option<i64>,
     /// Whether a record has shown a captured table since the reports on gone tables were last withdrawn.
     pub has_returned: bool,
 }
@@ -50,7 +35,7 @@ impl Announced {
             is_start_known: after(NO_CHANGES).is_some(),
             lacks_table: after(NO_TABLE).is_some(),
             unapplied_offset: after(UNAPPLIED).and_then(|offset| offset.parse().ok()),
-            gone: after(GONE).and_then(Gone::parse),
+            gone: after(GONE).and_then(|offset| offset.parse().ok()),
             ..Self::default()
         }
     }
@@ -66,11 +51,8 @@ impl Announced {
         let unapplied = self.unapplied_offset.filter(|offset| *offset < safe);
         words.extend(unapplied.map(|offset| format!("{UNAPPLIED}{offset}")));
 
-        match self.gone.as_ref().filter(|gone| gone.offset < safe) {
-            Some(Gone { offset, successor: Some(topic) }) => words.push(format!("{GONE}{offset},{topic}")),
-            Some(Gone { offset, successor: None }) => words.push(format!("{GONE}{offset}")),
-            None => {}
-        }
+        let gone = self.gone.filter(|offset| *offset < safe);
+        words.extend(gone.map(|offset| format!("{GONE}{offset}")));
         words
     }
 
@@ -80,7 +62,7 @@ impl Announced {
         if self.first_change_offset.is_none_or(|first| offset < first) {
             self.first_change_offset = Some(offset);
         }
-        self.has_returned |= self.gone.take_if(|gone| gone.offset < offset).is_some();
+        self.has_returned |= self.gone.take_if(|gone| *gone < offset).is_some();
     }
 
     /// Takes the next announcement.
@@ -88,11 +70,7 @@ impl Announced {
         self.has_returned = !description.is_gone;
 
         // The offset identifies the report, whose dismissal a repeated announcement must not undo.
-        let offset = self.gone.take().map_or(offset, |earlier| earlier.offset);
-
-        // No read brings the archived rows to the successor (invariant 15).
-        let successor = description.successor.clone().filter(|_| !description.is_archive);
-        self.gone = description.is_gone.then_some(Gone { offset, successor });
+        self.gone = description.is_gone.then_some(self.gone.unwrap_or(offset));
     }
 }
 
@@ -106,13 +84,13 @@ mod tests {
 
     #[test]
     fn a_table_is_gone_only_between_its_announcement_and_the_next_change() {
-        let renamed = Description { is_gone: true, successor: Some("new".to_owned()), ..Description::default() };
+        let gone = Description { is_gone: true, ..Description::default() };
         let mut announced = Announced::default();
-        announced.note_description(&renamed, 5);
-        announced.note_description(&renamed, 6);
+        announced.note_description(&gone, 5);
+        announced.note_description(&gone, 6);
 
         assert_eq!(stored(&announced, 5).gone, None);
-        assert_eq!(stored(&announced, 7).gone, Some(Gone { offset: 5, successor: Some("new".to_owned()) }));
+        assert_eq!(stored(&announced, 7).gone, Some(5));
 
         announced.note_change(4);
         assert!(announced.gone.is_some(), "a replay changes nothing");

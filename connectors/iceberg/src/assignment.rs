@@ -1,9 +1,6 @@
 //! The topic partitions that a task owns, and how far it is in each. Pure state.
 
-use crate::{
-    announced::{Announced, Gone},
-    kinds::UNTRACKED_TABLES,
-};
+use crate::{announced::Announced, kinds::UNTRACKED_TABLES};
 use levada_connector_api::{Committed, Diagnostic, TopicPartition, Value, cluster::TRIMMED};
 use levada_table_format::records::OpenRefill;
 use std::{
@@ -199,10 +196,9 @@ impl Assignment {
         slots.filter_map(|(_, slot)| Some((*slot, self.get(*slot)?))).collect()
     }
 
-    /// The partition of a topic whose source table is gone.
-    pub(crate) fn gone(&self, topic: &str) -> Option<(Slot, &Gone)> {
-        let partitions = self.of_topic(Some(topic));
-        partitions.into_iter().find_map(|(slot, owned)| Some((slot, owned.announced.gone.as_ref()?)))
+    /// The offset from which the source table of a topic is gone.
+    pub(crate) fn gone(&self, topic: &str) -> Option<i64> {
+        self.of_topic(Some(topic)).into_iter().find_map(|(_, owned)| owned.announced.gone)
     }
 
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Owned> {

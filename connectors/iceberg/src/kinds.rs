@@ -18,11 +18,11 @@ levada_connector_api::declare_kinds! {
     /// deleted has this report if its topic could not give it all earlier changes back.
     pub(crate) HISTORY_FILES_LOST = "history_files_lost", MissingData, AtDismissal;
 
-    /// A mirrored table cannot get the name of its source, for example because another table still has it. Its rows are
+    /// A table cannot get the name of its source table, for example because another table still has it. Its rows are
     /// written under the name in the report, and the sink keeps trying to rename it. Free the name if it stays taken.
     pub(crate) NAME_TAKEN = "name_taken", None, WithCondition;
 
-    /// The source has dropped or renamed a column by which a current table is or was partitioned. The column stays,
+    /// The source has dropped a column by which a current table is or was partitioned. The column stays,
     /// because Iceberg's Java library could not load the table without it. Only a new table is rid of it.
     pub(crate) PARTITION_COLUMN_KEPT = "partition_column_kept", None, WithCondition, notable;
 
@@ -43,8 +43,8 @@ levada_connector_api::declare_kinds! {
     /// changes that the report names with an engine such as Spark.
     pub(crate) ROWS_NOT_ERASED = "rows_not_erased", ExposedData, WithCondition;
 
-    /// The source table of a current table was dropped or excluded, or was renamed and its rows have no new table. No delete
-    /// reaches them, so they stay despite `iceberg.maintenance.erase-within-ms`. Drop the table with its files, and dismiss the report. It also
+    /// The source table of a current table was dropped or excluded, or has moved to another topic. No delete
+    /// reaches its rows, so they stay despite `iceberg.maintenance.erase-within-ms`. Drop the table with its files, and dismiss the report. It also
     /// ends if the source table returns.
     pub(crate) OLD_TABLE_KEPT = "old_table_kept", ExposedData, AtDismissal;
 

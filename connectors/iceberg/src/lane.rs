@@ -245,6 +245,12 @@ impl Lane {
         !self.missed.is_empty()
     }
 
+    /// Whether it has nothing to do until its next record.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        let has_records = self.is_skipping() || self.writer.buffered_records() > 0;
+        !has_records && self.outage.is_none() && !self.needs_check && !self.writer.has_open_work()
+    }
+
     /// Forgets a partition, with its buffered and skipped records.
     pub(crate) fn forget(&mut self, slot: Slot) {
         self.writer.forget(slot);

@@ -12,7 +12,8 @@
 //! whole (`staging`).
 //! With `preset=mirror`, `mirror` decides how a table follows its source.
 //! With `preset=changes`, `table::change_log` orders the changes, follows the announcements and stages the rows that its
-//! source sends again. `row::replacement` follows the types.
+//! source sends again. `row::replacement` follows the types, and `row::renaming` the names, by what the table has stored
+//! (`described`). A renamed table of either preset is found by the `directory`.
 //! If that preset upserts, `table::current` keeps only the last change of each row, and `moments` gives all
 //! tables a time at which they show one commit of their source. `warehouse` shows the tables to the node's own catalog.
 
@@ -24,11 +25,14 @@ mod connector;
 mod current;
 mod datum;
 mod deleted_rows;
+mod described;
+mod directory;
 mod doctor;
 mod erasure;
 mod error;
 mod event;
 mod gone_tables;
+mod home;
 mod index;
 mod inventory;
 pub mod kinds;

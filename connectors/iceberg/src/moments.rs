@@ -221,7 +221,8 @@ impl Moments {
         }
 
         let is_seen = |owned: &Owned| {
-            owned.table_offsets.is_empty() || lanes.get(&owned.partition.topic).is_some_and(|lane| lane.writer.exists())
+            let has_no_table = owned.table_offsets.is_empty() || owned.announced.gone.is_some();
+            has_no_table || lanes.get(&owned.partition.topic).is_some_and(|lane| lane.writer.exists())
         };
 
         // An earlier time says nothing about a table that was another task's, or that was left out.

@@ -4,6 +4,7 @@
 
 use crate::{
     config::{Mode, Settings},
+    directory::{self, Directory},
     doctor::Impatient,
     offsets::{self, Offsets},
     provisional::is_provisional,
@@ -12,14 +13,15 @@ use crate::{
     route::table_of_topic,
 };
 use levada_connector_api::{
-    ConnectorError, Result, TopicPartition,
+    Result, TopicPartition,
     inventory::{Pin, PinRequest, TopicEnd},
 };
 use levada_iceberg::{
     MAIN_BRANCH, TableMetadata,
-    catalog::{Catalog, CatalogError, TableIdent},
+    catalog::{Catalog, TableIdent},
     parallel,
 };
+use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// Why a table cannot show a moment.
@@ -45,12 +47,13 @@ pub(crate) fn of_tables(settings: &Settings, request: &PinRequest) -> Result<Vec
     }
 
     let catalog = settings.catalog.open(Arc::new(Impatient))?;
+    let directory = Mutex::default();
     parallel::try_map(&request.ends, TABLES_AT_A_TIME, |end| {
         if end.end_offset == 0 {
             return Ok(Pin::Empty);
         }
 
-        let pin = match (load(&*catalog, settings, end)?, request.snapshot_ms) {
+        let pin = match (load(&*catalog, &directory, settings, end)?, request.snapshot_ms) {
             (None, _) => Err(Obstacle::Missing),
             (Some(metadata), _) if is_provisional(&metadata) => Ok(Pin::Empty),
             (Some(metadata), Some(time_ms)) if settings.keys.mode() == Mode::Current => {
@@ -62,15 +65,16 @@ pub(crate) fn of_tables(settings: &Settings, request: &PinRequest) -> Result<Vec
     })
 }
 
-fn load(catalog: &dyn Catalog, settings: &Settings, end: &TopicEnd) -> Result<Option<Arc<TableMetadata>>> {
+fn load(
+    catalog: &dyn Catalog,
+    directory: &Mutex<Directory>,
+    settings: &Settings,
+    end: &TopicEnd,
+) -> Result<Option<Arc<TableMetadata>>> {
     let name = table_of_topic(&settings.routing, &end.routed_topic);
     let Some(table) = name.and_then(|name| TableIdent::parse(&name).ok()) else { return Ok(None) };
 
-    match catalog.read_table(&table) {
-        Ok(loaded) => Ok(Some(loaded.metadata)),
-        Err(CatalogError::NotFound(_)) => Ok(None),
-        Err(error) => Err(ConnectorError::from(error)),
-    }
+    Ok(directory::read(directory, catalog, &table, None)?.map(|loaded| loaded.metadata))
 }
 
 fn of_current(metadata: &TableMetadata, end: &TopicEnd, time_ms: i64) -> Result<Pin, Obstacle> {

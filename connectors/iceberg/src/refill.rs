@@ -85,8 +85,12 @@ impl Refill {
 
     /// The refill after its rows have got another schema. `metadata` is the catalog's.
     pub(crate) fn with_schema(&self, metadata: &TableMetadata, schema: &Schema, now_ms: i64) -> Result<Self, Error> {
-        let is_dropped = |published: &Field| schema.fields.iter().all(|field| field.name != published.name);
-        let drops_column = metadata.schema()?.fields.iter().any(is_dropped);
+        let published = metadata.schema()?;
+        let continues = |new: &Field, old: &Field| {
+            let is_successor = new.name == old.name && published.field(new.id).is_none();
+            new.id == old.id || is_successor
+        };
+        let drops_column = published.fields.iter().any(|old| !schema.fields.iter().any(|new| continues(new, old)));
 
         let mut refill = if drops_column { self.outdating(now_ms) } else { self.clone() };
         refill.staging.schema_id = metadata.schema_id_for(schema);

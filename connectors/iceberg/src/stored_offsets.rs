@@ -3,6 +3,7 @@
 use crate::{
     config::Settings,
     error::Failure,
+    home::home_of,
     mirror::State,
     offsets::{self, Changes, Offsets},
     refill::Refill,
@@ -142,14 +143,15 @@ impl Alteration {
         let Self { settings, config, changes, .. } = self;
         let catalog = &*self.catalog;
         let connector = name(config);
-        let branch = &settings.table(&ident.to_string()).branch;
-        let own_key = offsets::key(connector, branch);
         let read = if settings.keys.mode().is_change_log() { Offsets::read_history } else { Offsets::read };
 
         for _ in 0..MAX_ATTEMPTS {
             let Some(loaded) = load(catalog, ident, settings)? else { return Ok(()) };
             let metadata = &loaded.metadata;
             let Some(key) = offsets_key(metadata, ident, settings, config) else { return Ok(()) };
+
+            let branch = &settings.table(&home_of(metadata, ident).to_string()).branch;
+            let own_key = offsets::key(connector, branch);
 
             let state = State::read(metadata).ok().flatten().filter(|state| state.owner.connector == connector);
             if state.as_ref().is_some_and(|state| state.owner.mirror_id != settings.keys.mirror_id) {
@@ -221,7 +223,7 @@ fn load(catalog: &dyn Catalog, ident: &TableIdent, settings: &Settings) -> Resul
 /// The key of the offsets from which the connector continues a table. `None` for the history of another sink, because
 /// several may share a catalog.
 fn offsets_key(metadata: &TableMetadata, ident: &TableIdent, settings: &Settings, config: &Config) -> Option<String> {
-    let table = ident.to_string();
+    let table = home_of(metadata, ident).to_string();
     let branch = &settings.table(&table).branch;
     let own_key = offsets::key(name(config), branch);
     if !settings.keys.mode().is_change_log() {

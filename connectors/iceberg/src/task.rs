@@ -25,7 +25,10 @@ use levada_connector_api::{
 };
 use levada_connector_support::problems::Problems;
 use levada_iceberg::parallel;
-use levada_table_format::calls::{EndpointFault, StopReporter, StoppedTable};
+use levada_table_format::{
+    calls::{EndpointFault, StopReporter, StoppedTable},
+    records::TableAnnouncement,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -251,14 +254,16 @@ impl Running {
             let Some(owned) = slot.and_then(|slot| self.assignment.get(slot)) else { continue };
             let is_new = |record: &&RecordRef<'_>| record.offset() >= owned.next.max(owned.replay_end);
             if let Some(first) = run.iter().filter(is_new).find(|record| !record.value().is_null()) {
-                firsts.entry(topic).or_insert(*first);
+                let earlier = run.iter().filter(is_new).take_while(|record| record.offset() < first.offset());
+                let announcement = earlier.filter(|record| TableAnnouncement::of(record.headers()).is_some()).last();
+                firsts.entry(topic).or_insert((*first, announcement.copied()));
             }
         }
         if firsts.len() < 2 {
             return;
         }
 
-        for (topic, first) in &firsts {
+        for (topic, (first, _)) in &firsts {
             if !self.tables.contains_key(*topic)
                 && let Ok(writer) = Writer::of_changes(topic, first.topic(), services)
             {
@@ -266,13 +271,16 @@ impl Running {
             }
         }
 
-        let lanes = self.tables.iter_mut();
-        let lanes = lanes.filter_map(|(topic, lane)| Some((lane, detached(&firsts.get(topic)?.unpack()))));
+        let lanes = self.tables.iter_mut().filter_map(|(topic, lane)| {
+            let (first, announcement) = firsts.get(topic)?;
+            Some((lane, detached(&first.unpack()), announcement.map(|record| detached(&record.unpack()))))
+        });
         let (assignment, total) = (&self.assignment, firsts.len());
-        let _ = parallel::try_map(lanes.enumerate(), TABLES_AT_A_TIME, |(done, (lane, record))| {
+        let _ = parallel::try_map(lanes.enumerate(), TABLES_AT_A_TIME, |(done, (lane, record, announcement))| {
             services.report_step("loading", done, total);
             let Ok(event) = Event::of(&record, &services.settings.keys) else { return Ok(()) };
-            match lane.writer.open(&event, services, assignment) {
+            let announcement = announcement.as_ref().and_then(|record| Event::of(record, &services.settings.keys).ok());
+            match lane.writer.open_ahead((&event, announcement.as_ref()), services, assignment) {
                 // While the catalog is unavailable, each remaining table would wait for its own timeout.
                 Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => Err(error),
                 _ => Ok(()),
@@ -565,6 +573,13 @@ impl Running {
             return self.offer_rewind();
         }
         Upkeep::end_vain_waits(&mut self.tables, &self.services, &self.assignment);
+
+        // Whoever sees the group's next offsets must find the descriptions of those records.
+        for lane in self.tables.values_mut().filter(|lane| lane.outage.is_none()) {
+            lane.writer.report_descriptions(&self.services);
+        }
+        gone_tables::release(&mut self.tables, &self.maintainer, &self.services, &self.assignment);
+
         self.resume_tables()?;
         self.offered.clear();
         let mut offsets = Vec::new();

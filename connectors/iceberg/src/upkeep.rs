@@ -1,12 +1,11 @@
-//! The work that a task's tables need even without records: erasure, and removing the columns and rows that a source
-//! has lost.
+//! The work that a task's tables need even without records: erasure, and removing the columns that a source has lost.
 
 use crate::{
     assignment::Assignment,
     config::{Mode, NO_ERASURE, Settings},
     erasure::FailedErasure,
     error::Failure,
-    gone_tables::Renames,
+    gone_tables,
     kinds::ERASURE_OVERDUE,
     lane::Lanes,
     table::{Maintainer, Services, Writer},
@@ -29,14 +28,13 @@ const REMOVAL_RETRY: Duration = Duration::from_secs(30);
 /// The state of that work in one task.
 #[derive(Default)]
 pub(crate) struct Upkeep {
-    /// The current tables of the topics that have no lane, because only a record shows their names after a user's
+    /// The tables of the topics that have no lane, because only a record shows their names after a user's
     /// transforms. They take no records.
     idle: BTreeMap<Arc<str>, Vec<Writer>>,
     /// With the time of the last attempt.
     failed_search: Option<(Instant, FailedErasure)>,
     /// The tables whose outdated rows could not be removed, each with the time of that attempt.
     failed_removals: BTreeMap<TableIdent, (Instant, Diagnostic)>,
-    renames: Renames,
     /// The reports on the tables that no delete reaches.
     gone: Vec<Diagnostic>,
 }
@@ -49,25 +47,22 @@ impl Upkeep {
         services: &Services,
         assignment: &Assignment,
     ) {
-        let is_current = services.settings.keys.mode() == Mode::Current;
-        if is_current {
+        if services.settings.keys.mode() == Mode::Current {
             follow_sources(lanes, services, assignment);
-
-            // A history keeps its changes under the old name of a renamed table.
-            self.renames.update(lanes, services, assignment);
-        }
-        if is_current || services.settings.keys.erases_changes() {
-            self.search_idle(lanes, services, assignment);
-            self.remove_outdated_rows(lanes, services, assignment);
         }
 
         let Some(limit) = services.settings.erasure_limit() else { return };
+        if services.settings.keys.mode().is_change_log() {
+            self.search_idle(lanes, services, assignment);
+            self.remove_outdated_rows(lanes, limit, services, assignment);
+        }
+
         let idle = self.idle.iter().flat_map(|(topic, tables)| tables.iter().map(move |table| (&**topic, table)));
         let tables = lanes.iter().map(|(topic, lane)| (&**topic, &lane.writer)).chain(idle);
         for (_, table) in tables.clone() {
             table.erase_within(limit, maintainer);
         }
-        self.gone = tables.filter_map(|table| self.renames.check(table, limit, services, assignment)).collect();
+        self.gone = tables.filter_map(|(topic, table)| gone_tables::report(topic, table, assignment)).collect();
     }
 
     /// Publishes the refills that will never begin. A failure stops that table, as that of a commit would.
@@ -92,11 +87,9 @@ impl Upkeep {
         self.gone.iter().chain(unremoved).cloned().chain(self.overdue_erasure(settings))
     }
 
-    /// Finds the tables without a lane, if they have work.
+    /// Finds the tables without a lane.
     fn search_idle(&mut self, lanes: &Lanes, services: &Services, assignment: &Assignment) {
-        let is_needed =
-            services.settings.erasure_limit().is_some() || !self.idle.is_empty() || !self.renames.is_empty();
-        if !is_needed || self.failed_search.as_ref().is_some_and(|(at, _)| at.elapsed() < SEARCH_RETRY) {
+        if self.failed_search.as_ref().is_some_and(|(at, _)| at.elapsed() < SEARCH_RETRY) {
             return;
         }
 
@@ -107,29 +100,22 @@ impl Upkeep {
         });
     }
 
-    /// Takes from readers the rows that no delete reaches: those under the old name of a renamed table, and those that a
-    /// refill has kept for too long.
-    fn remove_outdated_rows(&mut self, lanes: &mut Lanes, services: &Services, assignment: &Assignment) {
+    /// Takes from readers the rows that a refill has kept for too long.
+    fn remove_outdated_rows(
+        &mut self,
+        lanes: &mut Lanes,
+        limit: Duration,
+        services: &Services,
+        assignment: &Assignment,
+    ) {
         let settings = &services.settings;
         let mut earlier_failures = std::mem::take(&mut self.failed_removals);
         let started = Instant::now();
 
-        let idle = self.idle.iter_mut().flat_map(|(topic, tables)| tables.iter_mut().map(move |it| (topic, it, true)));
-        let of_lanes = lanes.iter_mut().map(|(topic, lane)| {
-            let takes_records = lane.outage.is_none() && !lane.is_skipping();
-            (topic, &mut lane.writer, takes_records)
-        });
-
-        for (topic, table, takes_records) in of_lanes.chain(idle) {
-            let retired_slot = table
-                .current()
-                .filter(|_| takes_records)
-                .and_then(|table| self.renames.slot_to_empty(topic, table, assignment));
-
+        let idle = self.idle.iter_mut().flat_map(|(topic, tables)| tables.iter_mut().map(move |table| (topic, table)));
+        for (topic, table) in lanes.iter_mut().map(|(topic, lane)| (topic, &mut lane.writer)).chain(idle) {
             // A lane outlives its partition, and then belongs to another task.
-            let delays_erasure = settings.erasure_limit().is_some_and(|limit| table.delays_erasure(limit))
-                && !assignment.of_topic(Some(topic)).is_empty();
-            if retired_slot.is_none() && !delays_erasure {
+            if !table.delays_erasure(limit) || assignment.of_topic(Some(topic)).is_empty() {
                 continue;
             }
 
@@ -140,12 +126,8 @@ impl Upkeep {
                 continue;
             }
 
-            let outcome = match retired_slot.zip(table.current_mut()) {
-                Some((slot, current)) => current.retire_rows(slot, services, assignment),
-                None => table.publish_early(services, assignment),
-            };
-            if let Err(failure) = outcome {
-                let report = unremoved(&failure.of_table(table.ident()).message, settings);
+            if let Err(failure) = table.publish_early(services, assignment) {
+                let report = unremoved(&failure.of_table(table.ident()).message);
                 self.failed_removals.insert(table.ident().clone(), (Instant::now(), report));
             }
         }
@@ -172,7 +154,10 @@ impl Upkeep {
             return Ok(());
         }
 
-        let listed = written_tables::list(services)?;
+        for owned in &wanted {
+            services.directory.lock().refresh_for(&owned.partition.topic);
+        }
+        let listed = written_tables::list(wanted.iter().flat_map(|owned| owned.table_offsets.keys()), services)?;
 
         // One table's failure must not keep the others from being erased.
         let mut outcome = Ok(());
@@ -211,9 +196,7 @@ fn follow_sources(lanes: &mut Lanes, services: &Services, assignment: &Assignmen
     }
 }
 
-fn unremoved(error: &str, settings: &Settings) -> Diagnostic {
+fn unremoved(error: &str) -> Diagnostic {
     let text = format!("a table keeps rows that its source no longer has, until this error ends: {error}");
-    let report = EndpointFault::Maintenance.mark(Diagnostic::degraded(text));
-
-    if settings.erasure_limit().is_some() { report.with_kind(ERASURE_OVERDUE) } else { report }
+    EndpointFault::Maintenance.mark(Diagnostic::degraded(text)).with_kind(ERASURE_OVERDUE)
 }

@@ -40,6 +40,11 @@ def test_the_tables_have_the_rows_and_columns_of_the_database(daemons: Any, pg: 
     assert rows.column_names == ["the id", "price", *ADDED]
     assert rows["__op"].to_pylist() == ["r", "r", "c"], "the table was read again"
 
+    ids = [field.field_id for field in tables.warehouse.load("shop.public.t").schema().fields]
+    pg.sql("""ALTER TABLE t RENAME "the id" TO no; ALTER TABLE t RENAME TO bills; DELETE FROM bills WHERE no = 2""")
+    eventually(lambda: tables.query("t", "SELECT no, __op FROM {table} ORDER BY no"), [(1, "r"), (4, "c")], tables.worker)
+    assert [field.field_id for field in tables.warehouse.load("shop.public.t").schema().fields] == ids
+
     create(tables.daemon, files=FILES | {"path": "lake"})
     nested = tables.worker.create("nested", CURRENT | {"iceberg.catalog.warehouse": "lake/shop.public.t/current"})
     assert nested.status == 400
@@ -111,13 +116,14 @@ def test_the_report_of_an_old_table_ends_when_it_returns_or_is_dropped(daemons: 
     tables.expect("v", [(1,)])
 
     database.sql("ALTER TABLE copy.v RENAME TO " + ("u" if isinstance(database, postgres.Server) else "copy.u"))
-    tables.expect("u", [(1,)])
-    tables.expect("v", [])
+    database.sql("INSERT INTO copy.u VALUES (2)")
+    tables.expect("v", [(1,), (2,)])
+    assert reported() == ["shop.copy.t"]
 
     database.sql("DROP TABLE copy.u; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
-    eventually(reported, ["shop.copy.u"], tables.worker)
+    eventually(reported, ["shop.copy.v"], tables.worker)
 
-    shutil.rmtree(tables.warehouse.directory("shop.copy.u"))
+    shutil.rmtree(tables.warehouse.directory("shop.copy.v"))
     [report] = problems(tables.worker, "lake", "old_table_kept")
     assert cli(tables.daemon, *report["diagnostic"]["remedies"][-1]["action"]["command"][1:]).returncode == 0
 
@@ -144,7 +150,7 @@ def test_an_idle_table_behind_a_router_is_erased_after_a_restart(daemons: Any, p
 
 
 @pytest.mark.slow
-def test_excluded_renamed_and_replaced_columns_leave(daemons: Any, database: Any) -> None:  # noqa: F811
+def test_excluded_and_replaced_columns_leave(daemons: Any, database: Any) -> None:  # noqa: F811
     database.sql("CREATE TABLE copy.t (id int PRIMARY KEY, a int, b int, c int); INSERT INTO copy.t VALUES (1, 2, 3, 4)")
     tables = Tables(daemons(), source(database), schema="copy")
     tables.expect("t", [(1, 2, 3, 4)])

@@ -1,7 +1,7 @@
 //! Which columns identify the rows of a history. It is a stored format. Pure.
 
-use crate::{config::Settings, current::Shape, event::Event};
-use levada_iceberg::TableMetadata;
+use crate::{config::Settings, current::Shape, datum::find_column, event::Event};
+use levada_iceberg::{Field, Schema, TableMetadata};
 use serde::{Deserialize, Serialize};
 
 const PROPERTY: &str = "levada.history.key";
@@ -12,6 +12,9 @@ const PROPERTY: &str = "levada.history.key";
 pub(super) struct RowKey {
     /// Empty if the source table has no key.
     pub columns: Vec<String>,
+    /// The ids of their fields, once a column of the table has been renamed. They outrank the names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    field_ids: Option<Vec<i32>>,
     /// The changes with a lower `__offset` have another key.
     pub first_position: i64,
 }
@@ -19,6 +22,20 @@ pub(super) struct RowKey {
 impl RowKey {
     pub(super) fn read(metadata: &TableMetadata) -> Option<Self> {
         serde_json::from_str(metadata.properties.get(PROPERTY)?).ok()
+    }
+
+    /// Its columns. `None` if `schema` lacks one of them.
+    pub(super) fn fields<'a>(&self, schema: &'a Schema) -> Option<Vec<&'a Field>> {
+        match &self.field_ids {
+            Some(ids) => ids.iter().map(|id| schema.field(*id)).collect(),
+            None => {
+                self.columns.iter().map(|name| schema.fields.get(find_column(&schema.fields, name, true)?)).collect()
+            }
+        }
+    }
+
+    fn ids(&self, schema: &Schema) -> Option<Vec<i32>> {
+        Some(self.fields(schema)?.iter().map(|field| field.id).collect())
     }
 }
 
@@ -34,8 +51,8 @@ impl KeyTracker {
         Self { key: RowKey::read(metadata), last: None }
     }
 
-    /// Takes a change other than a truncation, whose `__offset` is `position`.
-    pub(crate) fn note(&mut self, event: &Event<'_>, position: i64, settings: &Settings) {
+    /// Takes a change other than a truncation, whose `__offset` is `position`. It is written with `schema`.
+    pub(crate) fn note(&mut self, event: &Event<'_>, position: i64, schema: &Schema, settings: &Settings) {
         // After a crash, the records before a new key come again.
         let is_replayed = self.key.as_ref().is_some_and(|key| position < key.first_position);
         if is_replayed || self.last.as_ref().is_some_and(|shape| shape.fits(event)) {
@@ -44,12 +61,24 @@ impl KeyTracker {
 
         self.last = Shape::of(event, settings).ok();
         let columns = self.last.as_ref().filter(|shape| shape.has_key).map(|shape| shape.id_fields.clone());
-        let columns = columns.unwrap_or_default();
+        let mut key = RowKey { columns: columns.unwrap_or_default(), ..RowKey::default() };
 
-        match &self.key {
-            Some(known) if known.columns == columns => {}
-            Some(_) => self.key = Some(RowKey { columns, first_position: position }),
-            None => self.key = Some(RowKey { columns, first_position: 0 }),
+        if let Some(known) = &self.key {
+            // The published schema may have other names than the staged one.
+            key.field_ids = known.field_ids.as_ref().and_then(|_| key.ids(schema));
+
+            let is_same =
+                if known.field_ids.is_some() { known.field_ids == key.field_ids } else { known.columns == key.columns };
+            key.first_position = if is_same { known.first_position } else { position };
+        }
+        self.key = Some(key);
+    }
+
+    /// Binds the key to its fields in `schema`, whose columns are going to get other names.
+    pub(crate) fn prepare_renaming(&mut self, schema: &Schema) {
+        self.last = None;
+        if let Some(key) = self.key.as_mut().filter(|key| key.field_ids.is_none()) {
+            key.field_ids = key.ids(schema);
         }
     }
 

@@ -242,8 +242,7 @@ impl<'a> Changes<'a> {
 
         // The columns of a new key may exist only in an unfinished refill.
         let key = RowKey::read(table.metadata());
-        let columns = key.iter().flat_map(|key| &key.columns).map(|name| field(name)).collect::<Option<Vec<_>>>();
-        fields.extend(columns.unwrap_or_default());
+        fields.extend(key.as_ref().and_then(|key| key.fields(schema)).into_iter().flatten().cloned());
 
         let files = table.live_files(sweep.options.branch)?.data;
         Ok(Self { table, files, key, fields, has_time, cancelled: sweep.options.cancelled })

@@ -14,7 +14,9 @@ mod key;
 mod mapper;
 mod project;
 pub(crate) mod redefinition;
+pub(crate) mod renaming;
 pub(crate) mod replacement;
+pub(crate) mod replayed;
 mod scalar;
 pub(crate) mod schema;
 

@@ -54,9 +54,19 @@ pub(super) fn replace(fields: &mut Vec<Field>, index: usize, mut new: Field) {
     }
 
     let old = std::mem::replace(&mut fields[index], new);
-    let mut names = (1..=fields.len()).map(|number| format!("{}__{number}", old.name));
+    retire(fields, old);
+}
+
+/// Adds a column that has lost its name, as `NAME__1` or with the next free number.
+pub(super) fn retire(fields: &mut Vec<Field>, old: Field) {
+    let mut names = (1..=fields.len() + 1).map(|number| format!("{}__{number}", old.name));
     let name = names.find(|name| find_column(fields, name, true).is_none()).unwrap_or_default();
     fields.push(Field { name, required: false, ..old });
+}
+
+/// Whether a column has a name that [`retire`] gives.
+pub(super) fn is_retired(column: &Field) -> bool {
+    column.name.rsplit_once("__").is_some_and(|(_, number)| number.parse::<u32>().is_ok())
 }
 
 /// The name of a column of `old` that `new` has replaced.

@@ -92,13 +92,22 @@ impl LogMode for History {
         history.buffers_truncation =
             is_truncation || (history.buffers_truncation && !target.buffer.operations.is_empty());
         if !is_truncation {
-            history.row_key.note(event, base.saturating_add(event.record.offset()), settings);
+            let position = base.saturating_add(event.record.offset());
+            history.row_key.note(event, position, target.mapper.schema(), settings);
         }
         if settings.keys.erases_changes() {
             *buffers_overwrite |= matches!(operation, Some(ValueRef::String("d")));
         }
 
         table.push(target, effect, event, slot, &settings.keys, assignment)
+    }
+
+    fn prepare_renaming(target: &mut LogTarget<Self>) -> Option<(String, String)> {
+        let history = &mut target.link.mode;
+        history.evolution.checked_schemas.clear();
+
+        history.row_key.prepare_renaming(target.mapper.schema());
+        history.row_key.property()
     }
 
     fn complete(target: &mut LogTarget<Self>, change: &mut Change) -> Result<(), Failure> {

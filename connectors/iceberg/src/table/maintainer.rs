@@ -170,7 +170,7 @@ impl Maintainer {
         // Staged rows are never rewritten, because a rewrite uses the published schema. During a refill, a step only erases
         // published rows and frees space. A mirror's resynchronization branch would keep those files anyway.
         let waits = target.is_staging() && (L::KEEPS_STAGED_SNAPSHOTS || !settings.deletes_files());
-        if (!settings.keys.rewrite && !settings.keys.expire) || waits {
+        if (!settings.keys.rewrite && !settings.keys.expire) || waits || target.is_renaming {
             return;
         }
 
@@ -216,7 +216,7 @@ impl Maintainer {
         self.shared.state.lock().next_steps_ms.remove(table)
     }
 
-    /// Drops the waiting steps and the reports of tables that another task has taken over.
+    /// Drops the waiting steps and all state of tables that the task no longer has under these names.
     pub(crate) fn forget(&self, tables: &BTreeSet<TableIdent>) {
         let mut state = self.shared.state.lock();
         state.queue.retain(|job| !tables.contains(&job.ident));
@@ -227,7 +227,16 @@ impl Maintainer {
             state.failed_erasures.remove(table);
             state.unlisted.remove(table);
             state.swept.remove(table);
+            state.next_steps_ms.remove(table);
+            state.searched_at.remove(table);
+            state.erased_at.remove(table);
+            state.undeleted.remove(table);
         }
+    }
+
+    /// Whether a step of the table is in progress.
+    pub(crate) fn is_running(&self, table: &TableIdent) -> bool {
+        self.shared.state.lock().running.contains(table)
     }
 
     pub(crate) fn is_idle(&self) -> bool {

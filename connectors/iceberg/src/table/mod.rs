@@ -24,6 +24,7 @@ mod pending;
 mod plain;
 mod plan;
 mod policy;
+mod rename;
 mod replay;
 mod services;
 mod sink;
@@ -35,7 +36,6 @@ mod write;
 mod writer;
 
 pub(crate) use buffer::detached;
-pub(crate) use current::CurrentWriter;
 pub(crate) use levada_iceberg::now_ms;
 pub(crate) use maintainer::Maintainer;
 pub(crate) use replay::seek_unapplied;

@@ -9,6 +9,7 @@ use super::{
 use crate::{
     assignment::{Assignment, Slot},
     config::Routing,
+    directory::Located,
     error::{Failure, Rejection},
     event::{Action, Event},
     row::schema,
@@ -68,7 +69,7 @@ impl PlainWriter {
     }
 
     pub(super) fn load(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
-        self.table.load(services, assignment, |_, _| Plain::default())
+        self.table.load(services, assignment, |ident| Located::at(&*services.catalog, ident), |_, _| Plain::default())
     }
 
     /// Buffers an event's operation, unless the table has that record already.

@@ -3,8 +3,8 @@
 use super::Timeline;
 use crate::{
     config::Settings,
+    directory::Directory,
     index::{KeyIndex, Pages},
-    mirror::Directory,
 };
 use levada_connector_api::{Done, Progress, SinkTaskContext};
 use levada_iceberg::catalog::{Catalog, TableIdent};
@@ -27,7 +27,7 @@ pub(crate) struct Services {
     pub pages: Arc<Pages>,
     /// The table name that the task uses for each table UUID and branch.
     pub names: Mutex<BTreeMap<(String, String), TableIdent>>,
-    /// Finds the tables of mirrored topics.
+    /// Finds the tables that may have been renamed.
     pub directory: Mutex<Directory>,
     /// The key indexes of mirrored tables whose topics were revoked, by table UUID and with the ids of their id columns.
     /// Every new topic causes a rebalance, after which most topics return.

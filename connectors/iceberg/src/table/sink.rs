@@ -8,6 +8,7 @@ use super::{
 use crate::{
     assignment::{Assignment, Slot},
     config::{Keys, TableSettings},
+    directory::Located,
     error::{Failure, Rejection},
     event::Event,
     kinds::FIELD_NOT_WRITTEN,
@@ -20,7 +21,7 @@ use levada_iceberg::{
     check_row,
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -33,6 +34,10 @@ const KEPT_RECORDS: usize = 4;
 /// One table of a task, which need not exist yet.
 pub(crate) struct TableSink<L> {
     pub ident: TableIdent,
+    /// The name that its topic or its route gives it. A mirror has none.
+    pub home: TableIdent,
+    /// The names that it has left, until its maintenance has forgotten them.
+    former_names: BTreeSet<TableIdent>,
     pub settings: TableSettings,
     /// Boxed, because it is moved out and back for each record.
     pub target: Option<Box<Target<L>>>,
@@ -53,7 +58,9 @@ impl<L: Link> TableSink<L> {
     pub(super) fn new(ident: TableIdent, services: &Services) -> Self {
         Self {
             settings: services.settings.table(&ident.to_string()).clone(),
+            home: ident.clone(),
             ident,
+            former_names: BTreeSet::new(),
             target: None,
             is_stale: true,
             missing_since: None,
@@ -165,7 +172,17 @@ impl<L: Link> TableSink<L> {
 
     /// Forgets the loaded table, as a restart would.
     pub(super) fn unload(&mut self, services: &Services) {
-        *self = Self { committed_records: self.committed_records, ..Self::new(self.ident.clone(), services) };
+        *self = Self { committed_records: self.committed_records, ..Self::new(self.home.clone(), services) };
+    }
+
+    /// Takes the name that the table has got.
+    pub(super) fn rename(&mut self, ident: TableIdent) {
+        self.former_names.insert(std::mem::replace(&mut self.ident, ident));
+    }
+
+    /// The name that a verification and the consumer group's offsets know the table by.
+    fn known_name(&self) -> &TableIdent {
+        if L::HAS_HOME { &self.home } else { &self.ident }
     }
 
     /// Frees the metadata and cached manifests. The key index stays.
@@ -184,11 +201,13 @@ impl<L: Link> TableSink<L> {
         Ok(())
     }
 
-    /// Loads the table if it exists and is not up to date. `link` gets the metadata and the branch of its first load.
+    /// Loads the table if it exists and is not up to date. `find` gets its home, and `link` the metadata and the branch of its
+    /// first load.
     pub(super) fn load(
         &mut self,
         services: &Services,
         assignment: &Assignment,
+        find: impl FnOnce(&TableIdent) -> Result<Located, CatalogError>,
         link: impl FnOnce(&TableMetadata, &str) -> L,
     ) -> Result<(), Failure> {
         if self.exists() {
@@ -198,17 +217,15 @@ impl<L: Link> TableSink<L> {
             return Ok(());
         }
 
-        match services.catalog.load_table(&self.ident) {
-            Ok(loaded) => {
-                let link = link(&loaded.metadata, &self.settings.branch);
-                self.adopt(loaded, link, services, assignment)
-            }
-            Err(CatalogError::NotFound(_)) => {
-                self.missing_since = Some(Instant::now());
-                Ok(())
-            }
-            Err(error) => Err(error.into()),
-        }
+        let Located { ident, table } = find(&self.home)?;
+        self.ident = ident;
+        let Some(loaded) = table else {
+            self.missing_since = Some(Instant::now());
+            return Ok(());
+        };
+
+        let link = link(&loaded.metadata, &self.settings.branch);
+        self.adopt(loaded, link, services, assignment)
     }
 
     pub(super) fn adopt(
@@ -218,7 +235,7 @@ impl<L: Link> TableSink<L> {
         services: &Services,
         assignment: &Assignment,
     ) -> Result<(), Failure> {
-        let target = Target::new(self.ident.clone(), &self.settings, &loaded, link, services)?;
+        let target = Target::new([&self.ident, self.known_name()], &self.settings, &loaded, link, services)?;
 
         self.is_stale = true;
         self.target.insert(Box::new(target)).refresh(loaded, services, assignment)?;
@@ -497,7 +514,7 @@ impl<L: Link> TableSink<L> {
     /// Queues an erasure of the deleted rows, if one is due.
     pub(super) fn erase_within(&self, limit: Duration, maintainer: &mut Maintainer) {
         if let Some(target) = &self.target
-            && !crate::verify::is_being_read(&self.ident.to_string())
+            && !crate::verify::is_being_read(&self.known_name().to_string())
         {
             maintainer.erase_within(target, limit);
         }
@@ -505,16 +522,21 @@ impl<L: Link> TableSink<L> {
 
     /// Queues a step of maintenance if one is due, which can be so in an idle table too.
     pub(super) fn maintain(&mut self, maintainer: &mut Maintainer, assignment: &Assignment) {
+        if !self.former_names.is_empty() {
+            maintainer.forget(&std::mem::take(&mut self.former_names));
+        }
+
         let Some(target) = &mut self.target else { return };
         if let Some(at_ms) = maintainer.take_next_step_ms(&target.ident) {
             target.pacing.want(at_ms);
         }
 
         let now_ms = super::now_ms();
-        if !target.pacing.is_due(now_ms) || crate::verify::is_being_read(&self.ident.to_string()) {
+        if !target.pacing.is_due(now_ms) || crate::verify::is_being_read(&self.known_name().to_string()) {
             return;
         }
 
+        let Some(target) = &mut self.target else { return };
         target.pacing.note_step(now_ms);
         // A history outlives its partition, and then belongs to another task.
         if !assignment.of_topic(target.link.topic()).is_empty() {

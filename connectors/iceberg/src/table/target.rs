@@ -45,8 +45,8 @@ pub(crate) struct Cursor {
 pub(crate) trait Link: Send + Sized {
     /// How the table is maintained, unless a user has chosen that.
     const MAINTENANCE: Defaults = Defaults::OF_TABLE;
-    /// Whether the table can change its name.
-    const IS_RENAMED: bool = false;
+    /// Whether the table has a [home](crate::home), by which the task knows it under any name.
+    const HAS_HOME: bool = true;
     /// Whether the worker knows the table by its topic.
     const IS_KNOWN_BY_TOPIC: bool = false;
     /// Whether its source may update a row that a resynchronization has yet to bring.
@@ -120,6 +120,8 @@ pub(crate) trait Link: Send + Sized {
 pub(crate) struct Target<L> {
     pub link: L,
     pub ident: TableIdent,
+    /// Whether a rename has begun that may have left the table under two names. Nothing may be committed meanwhile.
+    pub is_renaming: bool,
     /// The branch that readers use.
     pub published_branch: String,
     /// The branch that rows are committed to. It is another one while they are staged.
@@ -163,7 +165,7 @@ pub(crate) struct Target<L> {
 impl<L: Link> Target<L> {
     /// Creates the state of a table. The caller must call [`Self::refresh`] next.
     pub(super) fn new(
-        ident: TableIdent,
+        [ident, home]: [&TableIdent; 2],
         settings: &TableSettings,
         loaded: &LoadedTable,
         link: L,
@@ -176,8 +178,8 @@ impl<L: Link> Target<L> {
         // Reject a second name for the same table. Both names would share one set of offsets, so a commit under one
         // name would drop the other's buffered records.
         let mut names = services.names.lock();
-        let other = names.entry((uuid.clone(), settings.branch.clone())).or_insert_with(|| ident.clone());
-        if *other != ident && !L::IS_RENAMED {
+        let other = names.entry((uuid.clone(), settings.branch.clone())).or_insert_with(|| home.clone());
+        if other != home && L::HAS_HOME {
             let reason = format!("it is the same table as {other}; route the records of one table by one name");
             return Err(Rejection::new(reason).into());
         }
@@ -189,9 +191,10 @@ impl<L: Link> Target<L> {
             } else {
                 Pacing::default()
             },
-            fingerprint: fingerprint(&ident, &settings.branch),
+            fingerprint: fingerprint(home, &settings.branch),
             turns: Turns::of(uuid),
-            ident,
+            ident: ident.clone(),
+            is_renaming: false,
             published_branch: settings.branch.clone(),
             branch: settings.branch.clone(),
             staging: None,

@@ -108,6 +108,11 @@ impl Writer {
         with_table!(self, |table| &table.ident)
     }
 
+    /// See [`crate::home`].
+    pub(crate) fn home(&self) -> &TableIdent {
+        with_table!(self, |table| &table.home)
+    }
+
     /// What follows the word "table" in messages. `key` is the lane's key in the task.
     pub(crate) fn name<'a>(&self, key: &'a str) -> Cow<'a, str> {
         match self {
@@ -153,7 +158,7 @@ impl Writer {
 
     /// When [`Self::commit`] has work even without a record.
     pub(crate) fn due_at(&self) -> Option<Instant> {
-        with_log!(self, |log| log.announcements.retry_at(), self.mirror()?.due_at)
+        with_log!(self, |log| log.due_at(), self.mirror()?.due_at)
     }
 
     /// Loads the table if it exists and is not up to date. Only a record or [`Self::commit`] finds that of a mirror.
@@ -294,19 +299,30 @@ impl Writer {
         with_log!(self, |log| log.is_closed(), false)
     }
 
-    /// Loads or creates a change log's table ahead of this change.
-    pub(crate) fn open(
+    /// See [`LogWriter::open_ahead`].
+    pub(crate) fn open_ahead(
         &mut self,
-        event: &Event<'_>,
+        events: (&Event<'_>, Option<&Event<'_>>),
         services: &Services,
         assignment: &Assignment,
     ) -> Result<(), Failure> {
-        with_log!(self, |log| log.open(event, services, assignment), Ok(()))
+        with_log!(self, |log| log.open_ahead(events, services, assignment), Ok(()))
     }
 
-    /// Whether an announcement has created the table, and no change has followed.
-    pub(crate) fn is_provisional(&self) -> bool {
-        with_log!(self, |log| log.is_provisional(), false)
+    /// See [`LogWriter::report_descriptions`].
+    pub(crate) fn report_descriptions(&mut self, services: &Services) {
+        with_log!(self, |log| log.report_descriptions(services), ());
+    }
+
+    /// Whether the task would lose something with this writer, although it has no buffered record.
+    pub(crate) fn has_open_work(&self) -> bool {
+        let has_unreported = with_log!(self, |log| log.has_unreported_descriptions(), false);
+        has_unreported || self.due_at().is_some() || self.open_refill().is_some()
+    }
+
+    /// See [`LogWriter::has_gone_source`].
+    pub(crate) fn has_gone_source(&self) -> bool {
+        with_log!(self, |log| log.has_gone_source(), false)
     }
 
     /// Where a new sink continues the loaded table of a change log.

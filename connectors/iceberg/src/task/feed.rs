@@ -5,6 +5,7 @@ use crate::{
     config::Mode,
     error::{Failure, Rejection},
     event::{Action, Event},
+    gone_tables,
     lane::{Lane, Lanes},
     route::Router,
     table::{Services, Writer},
@@ -75,13 +76,15 @@ impl Feed {
     /// Adds the lane that a new partition needs even without a record.
     pub(super) fn assign(&self, lanes: &mut Lanes, owned: &Owned, services: &Services) {
         let topic = &owned.partition.topic;
+
+        // The topic's previous owner may have created or renamed its table. The runtime commits an offset before that.
+        if self.is_by_topic() && owned.start.is_some() {
+            services.directory.lock().outdate(topic);
+        }
+
         match self {
             Self::Routed(_) => {}
             Self::Mirrored => {
-                // The topic's previous owner may have created or renamed its table. The runtime commits an offset before that.
-                if owned.start.is_some() {
-                    services.directory.lock().outdate(topic);
-                }
                 lanes.entry(Arc::clone(topic)).or_insert_with(|| Lane::new(Writer::mirroring(owned, services)));
             }
             // The history of an idle table may have been dropped or restored, or be in another warehouse. It may also have
@@ -89,6 +92,7 @@ impl Feed {
             Self::Logged => {
                 if services.settings.knows_histories
                     && (owned.is_trimmed || owned.start.is_some())
+                    && !gone_tables::is_finished(owned, &services.settings)
                     && let Ok(writer) = Writer::of_changes(topic, topic, services)
                 {
                     lanes.entry(Arc::clone(topic)).or_insert_with(|| Lane::new(writer)).needs_check = true;

@@ -1,5 +1,4 @@
-//! A table follows the announcements in its topic without a row: it is created, gets and loses columns, and is emptied
-//! after a rename.
+//! A table follows the announcements in its topic without a row: it is created, and gets and loses columns.
 
 use super::{
     current,
@@ -9,7 +8,7 @@ use super::{
     requests::Requests,
 };
 use levada_connector_api::{
-    Committed, SinkRecord, TopicPartition,
+    Committed, SinkRecord,
     cluster::TRIMMED,
     testkit::{GroupOffsets, SinkRun},
 };
@@ -238,35 +237,8 @@ fn a_former_partition_column_is_reported_until_its_name_returns() {
 }
 
 #[test]
-fn the_old_name_of_a_renamed_table_loses_its_rows_once_the_new_one_has_a_table() {
-    for last in ["u id id=1,v=c", "begin - id=0,v="] {
-        let mut sink = Sink::with_rows(&[]);
-        let count = |sink: &Sink| sink.warehouse.rows(TABLE).len();
-        sink.send(last);
-
-        sink.announce(WITH_V, gone(Some("new")));
-        sink.restart();
-        assert_eq!(count(&sink), 2, "the sink has no other copy yet");
-
-        let new = [TopicPartition { topic: "new".into(), partition: 0 }];
-        let mut other_task = sink.warehouse.task(&sink.keys);
-        other_task.open(&new, &new, &GroupOffsets::new()).unwrap();
-        other_task.put(&[marked("new", 0, "r id id=1,v=c")]).unwrap();
-        other_task.commit(&mut GroupOffsets::new()).unwrap();
-
-        sink.commit();
-        assert_eq!(count(&sink), 0);
-
-        sink.send("c id id=9,v=d");
-        assert_eq!(count(&sink), 1, "another table has taken the name");
-        sink.replay();
-        assert_eq!(count(&sink), 1);
-    }
-}
-
-#[test]
 fn a_gone_table_keeps_its_rows_with_a_report_and_may_be_dropped() {
-    for successor in [None, Some("unread")] {
+    for successor in [None, Some("new")] {
         let mut sink = Sink::with_rows(&[("iceberg.maintenance.erase-within-ms", "600000")]);
         sink.announce(WITH_V, gone(successor));
         sink.restart();

@@ -37,6 +37,8 @@ pub(super) struct FaultyCatalog {
     pub broken: Mutex<Option<(TableIdent, CatalogError)>>,
     /// Whether a rename fails after it has created the new name.
     pub interrupts_renames: Mutex<bool>,
+    /// Whether it counts as a REST catalog or Glue, in which a change log's tables are renamed.
+    pub renames_in_place: Mutex<bool>,
     /// How often the tables were listed.
     pub listings: Mutex<usize>,
     /// Each creation of a table waits here for the others.
@@ -53,6 +55,7 @@ impl FaultyCatalog {
             faults: Mutex::default(),
             broken: Mutex::default(),
             interrupts_renames: Mutex::default(),
+            renames_in_place: Mutex::default(),
             listings: Mutex::default(),
             creations: Mutex::default(),
             requests: Mutex::default(),
@@ -128,6 +131,10 @@ impl Catalog for FaultyCatalog {
         self.inner.create_table(table, new)
     }
 
+    fn renames_in_place(&self) -> bool {
+        *self.renames_in_place.lock()
+    }
+
     fn rename_table(&self, from: &TableIdent, to: &TableIdent) -> Result<(), CatalogError> {
         if !*self.interrupts_renames.lock() {
             return self.inner.rename_table(from, to);
@@ -145,6 +152,12 @@ impl Catalog for FaultyCatalog {
 
     fn list_name(&self, name: &[String]) -> Result<levada_iceberg::catalog::Listing, CatalogError> {
         *self.listings.lock() += usize::from(name.is_empty());
-        self.inner.list_name(name)
+
+        // A server lists the tables of a namespace at once.
+        let mut listing = self.inner.list_name(name)?;
+        for child in listing.children.iter().filter(|_| self.renames_in_place()) {
+            listing.tables.extend(self.inner.list_name(child)?.tables);
+        }
+        Ok(listing)
     }
 }

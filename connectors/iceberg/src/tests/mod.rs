@@ -15,6 +15,7 @@ mod mirror;
 mod model;
 mod moments;
 mod refills;
+mod renames;
 mod replaced_columns;
 mod requests;
 mod resends;

@@ -255,7 +255,8 @@ impl Pipeline {
 /// The response of the node's catalog for a table at these moments, each with the time at which it became effective.
 fn served(pipeline: &Pipeline, topic: &str, moments: &[(&Moment, i64)]) -> (TableMetadata, Option<TableMetadata>) {
     let warehouse = crate::open_warehouse(&pipeline.warehouse.config(&pipeline.keys)).unwrap();
-    let table = warehouse.tables(&[Origin { topic: topic.to_owned(), captured: None }]).unwrap().remove(0);
+    let table =
+        warehouse.tables(&[Origin { topic: topic.to_owned(), captured: None, named_topic: None }]).unwrap().remove(0);
 
     let time = |(moment, effective_ms): &(&Moment, i64)| ServedTime {
         snapshot_ms: moment.snapshot_time_ms,

@@ -1,13 +1,15 @@
 //! Verifies the tables of `preset=changes`: the changes that records would add to them, and those that they hold.
 
 use super::{
-    audit::{Reads, lost_or_failed},
+    audit::{REQUESTS_PER_LOAD, Reads, lost_or_failed},
     cells,
-    snapshot::{Snapshot, load, places, written_schema},
+    snapshot::{Snapshot, altered, places, written_definition},
 };
 use crate::{
     config::{Mode, Settings},
     current::check_kind,
+    described::Described,
+    directory::{self, Directory},
     error::{Failure, Rejection},
     event::Event,
     route::table_of_topic,
@@ -27,13 +29,15 @@ use levada_iceberg::{
     Field, Schema, Type,
     catalog::{Catalog, LoadedTable, TableIdent},
 };
+use parking_lot::Mutex;
 use std::{collections::HashMap, sync::Arc};
 
 pub(crate) struct HistoryVerifier {
     settings: Settings,
     catalog: Arc<dyn Catalog>,
+    directory: Mutex<Directory>,
     changes: RecordedChanges,
-    /// The name of each topic's table.
+    /// The [home](crate::home) of each topic's table.
     names: HashMap<Arc<str>, Arc<str>>,
     tables: HashMap<Arc<str>, Known>,
     reads: Reads,
@@ -44,6 +48,7 @@ pub(crate) struct HistoryVerifier {
 struct Known {
     /// Its schema; `None` if it does not exist.
     stored: Option<Schema>,
+    described: Described,
     /// Has the columns that the sink would give it for the records so far.
     mapper: Mapper,
     last: Option<Binding>,
@@ -97,6 +102,7 @@ impl HistoryVerifier {
         Ok(Self {
             catalog: settings.catalog.open(Arc::new(()))?,
             settings,
+            directory: Mutex::default(),
             changes: RecordedChanges::new(config),
             names: HashMap::new(),
             tables: HashMap::new(),
@@ -106,7 +112,8 @@ impl HistoryVerifier {
     }
 
     fn load(&self, name: &str) -> Result<Option<LoadedTable>, Failure> {
-        let loaded = load(&*self.catalog, &TableIdent::parse(name).map_err(Rejection::new)?)?;
+        let home = TableIdent::parse(name).map_err(Rejection::new)?;
+        let loaded = directory::read(&self.directory, &*self.catalog, &home, None)?;
         if let Some(loaded) = &loaded {
             check_kind(&loaded.metadata, &self.settings.keys)?;
         }
@@ -125,13 +132,19 @@ impl HistoryVerifier {
 
     fn describe(&self, name: &str, event: &Event<'_>) -> Result<Known, Failure> {
         let keys = &self.settings.keys;
-        let stored = self.load(name)?.map(|loaded| written_schema(&loaded, name, &self.settings)).transpose()?;
+        let written = self.load(name)?.map(|loaded| written_definition(&loaded, name, &self.settings)).transpose()?;
+        let (stored, described) = written.unzip();
         let schema = match &stored {
             Some(schema) => schema.clone(),
             None => schema::create(event, keys, self.settings.table(name))?.0,
         };
 
-        Ok(Known { stored, mapper: Mapper::new(schema, "", &[], keys), last: None })
+        Ok(Known {
+            stored,
+            described: described.unwrap_or_default(),
+            mapper: Mapper::new(schema, "", &[], keys),
+            last: None,
+        })
     }
 
     fn effect(&mut self, name: &Arc<str>, record: &SinkRecord) -> Result<Option<Effect>, Failure> {
@@ -150,6 +163,10 @@ impl HistoryVerifier {
         let address = |schema: &Option<Arc<connect::Schema>>| schema.as_ref().map(Arc::as_ptr);
         let mut binding = match known.last.take() {
             Some(last) if address(&last.schema) == address(&record.value_schema) => last,
+            // The sink has followed a rename since the source has read this row.
+            _ if record.value_schema.as_ref().is_some_and(|row| known.described.has_renamed(row)) => {
+                return Err(altered().into());
+            }
             _ => known.bind(&event, &recorded, &self.settings)?,
         };
 
@@ -276,7 +293,9 @@ impl TargetCheck for HistoryVerifier {
     }
 
     fn usage(&mut self) -> Result<Usage> {
-        Ok(self.reads.usage.get())
+        let mut usage = self.reads.usage.get();
+        usage.add(Usage::new(0, self.directory.get_mut().loads() * REQUESTS_PER_LOAD));
+        Ok(usage)
     }
 
     fn presence(&mut self, topic: &str, _earlier: Option<FileCount>) -> Result<Option<Presence>> {

@@ -7,9 +7,10 @@ use super::{
 };
 use crate::{
     config::{Mode, Settings},
+    directory::Directory,
     error::{Failure, Rejection},
     event::{Action, Event},
-    mirror::{Directory, Layout as MirrorLayout, Owner, Rules, Shape, Shapes, State, table_name},
+    mirror::{Layout as MirrorLayout, Owner, Rules, Shape, Shapes, State, table_name},
     route::Router,
     row::{self, Mapper, schema},
 };

@@ -6,6 +6,7 @@
 use super::audit::{Reads, may_have_rows, may_overlap};
 use crate::{
     config::{Mode, Settings},
+    described::Described,
     error::Failure,
     mirror::State,
     refill::Refill,
@@ -13,7 +14,7 @@ use crate::{
 };
 use levada_connector_api::{ConnectorError, Result, Value, verify::Column};
 use levada_iceberg::{
-    Error, Field, MAIN_BRANCH, Schema, Table, TableMetadata,
+    Error, Field, MAIN_BRANCH, Schema, Table, TableMetadata, Type,
     catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
     storage::StorageError,
 };
@@ -67,14 +68,35 @@ pub(super) struct Snapshot<'a> {
     _pin: Option<Pin<'a>>,
 }
 
-/// The fields of `schema` that `other` lacks.
+/// The fields of `schema` that `other` lacks under any name.
 fn fields_beyond(schema: &Schema, other: &Schema) -> Vec<Field> {
-    schema.fields.iter().filter(|field| !other.fields.contains(field)).cloned().collect()
+    schema.fields.iter().filter(|field| !other.fields.iter().any(|own| is_same_field(own, field))).cloned().collect()
 }
 
-/// The schema in which the sink writes a table. During a refill, that is not the published one.
-pub(super) fn written_schema(loaded: &LoadedTable, name: &str, settings: &Settings) -> Result<Schema, Failure> {
-    Ok(written_metadata(loaded, refill_of(loaded, name, settings).as_ref()).schema()?.clone())
+/// A scan reads by field id, so a rename does not matter.
+fn is_same_field(one: &Field, other: &Field) -> bool {
+    let has_same_type = match (&one.kind, &other.kind) {
+        (Type::Struct(one), Type::Struct(other)) => {
+            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_same_field(one, other))
+        }
+        (one, other) => one == other,
+    };
+    one.id == other.id && has_same_type
+}
+
+pub(super) fn altered() -> ConnectorError {
+    ConnectorError::fatal("it was created or altered during the run")
+}
+
+/// The schema and the descriptions with which the sink writes a table. During a refill, those are not the published ones.
+pub(super) fn written_definition(
+    loaded: &LoadedTable,
+    name: &str,
+    settings: &Settings,
+) -> Result<(Schema, Described), Failure> {
+    let refill = refill_of(loaded, name, settings);
+    let schema = written_metadata(loaded, refill.as_ref()).schema()?.clone();
+    Ok((schema, Described::read(&loaded.metadata, refill.map(|refill| refill.staging))))
 }
 
 fn written_metadata(loaded: &LoadedTable, refill: Option<&Refill>) -> Arc<TableMetadata> {
@@ -108,7 +130,6 @@ impl<'a> Snapshot<'a> {
         let stored = metadata.as_ref().map(|metadata| metadata.schema()).transpose()?;
 
         // A migration since the barrier may have added a column, or dropped one from a current table.
-        let altered = || ConnectorError::fatal("it was created or altered during the run");
         let added = match stored.zip(described) {
             _ if stored == described => Vec::new(),
             Some((now, then)) if settings.keys.mode() == Mode::Current => fields_beyond(now, then),

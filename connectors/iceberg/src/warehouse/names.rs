@@ -19,7 +19,10 @@ pub(super) fn of_origins(settings: &Settings, origins: &[Origin]) -> Vec<Entry> 
 
     let entry = |(index, origin): (usize, &Origin)| {
         let stored = stored_names(settings, origin);
-        let mut entry = of_stored(stored.first()?.clone());
+
+        // The namespace of a change log's table follows a renamed schema.
+        let present = if settings.keys.mode().is_change_log() { stored.last() } else { stored.first() };
+        let mut entry = of_stored(present?.clone());
 
         if let Some((schema, name)) = origin.captured.as_ref().map(|(_, table)| split(table)) {
             if !schema.is_empty() && sources[schema].len() == 1 {
@@ -55,8 +58,9 @@ fn split(table: &str) -> (&str, &str) {
 
 fn stored_names(settings: &Settings, origin: &Origin) -> Vec<TableIdent> {
     if settings.keys.mode() != Mode::Mirror {
-        let name = table_of_topic(&settings.routing, &origin.topic);
-        return name.and_then(|name| TableIdent::parse(&name).ok()).into_iter().collect();
+        // The table's home comes first.
+        let name = |topic: &String| TableIdent::parse(&table_of_topic(&settings.routing, topic)?).ok();
+        return [&origin.topic].into_iter().chain(&origin.named_topic).map_while(name).collect();
     }
 
     // A mirror names its tables after those of its source, whose schema may end at any dot but a leading one.
@@ -86,18 +90,27 @@ mod tests {
             ("shop.My_Schema.a_b.c", Some(("shop", "My Schema.a/b.c")), "My Schema|a/b.c"),
             ("files.eu.prices", None, "files__eu|prices"),
         ];
-        let origins = cases.map(|(topic, captured, _)| Origin {
+        let mut origins = cases.map(|(topic, captured, _)| Origin {
             topic: topic.to_owned(),
             captured: captured.map(|(source, table)| (source.to_owned(), table.to_owned())),
             named_topic: None,
         });
 
-        let entries = of_origins(&Settings::read(&config(keys)).unwrap(), &origins);
+        let settings = Settings::read(&config(keys)).unwrap();
+        let entries = of_origins(&settings, &origins);
 
         assert_eq!(entries.len(), cases.len());
         for (entry, (topic, _, expected)) in entries.iter().zip(cases) {
             assert_eq!(format!("{}|{}", entry.namespace, entry.name), expected);
             assert_eq!(entry.stored_names[0].join("."), topic);
         }
+
+        for (origin, source) in origins.iter_mut().zip(["shop", "crm"]) {
+            origin.captured = Some((source.to_owned(), "sales.bills".to_owned()));
+            origin.named_topic = Some(format!("{source}.sales.bills"));
+        }
+        let renamed = of_origins(&settings, &origins).remove(0);
+        assert_eq!([renamed.namespace, renamed.name], ["shop__sales", "bills"]);
+        assert_eq!(renamed.stored_names[0].join("."), "shop.public.orders");
     }
 }

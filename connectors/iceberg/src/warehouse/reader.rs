@@ -3,6 +3,8 @@
 use super::{names, served::History};
 use crate::{
     config::{Routing, Settings},
+    described,
+    directory::{self, Directory},
     doctor::Impatient,
     offsets, stored_offsets,
 };
@@ -36,13 +38,21 @@ pub fn open_warehouse(config: &Config) -> Result<Arc<dyn Warehouse>> {
     let catalog = settings.catalog.open(Arc::new(Impatient))?;
 
     let sink = stored_offsets::name(config).to_owned();
-    Ok(Arc::new(Reader { sink, settings, catalog, written: Mutex::default(), has_found_file: AtomicBool::new(false) }))
+    Ok(Arc::new(Reader {
+        sink,
+        settings,
+        catalog,
+        directory: Mutex::default(),
+        written: Mutex::default(),
+        has_found_file: AtomicBool::new(false),
+    }))
 }
 
 struct Reader {
     sink: String,
     settings: Settings,
     catalog: Arc<dyn Catalog>,
+    directory: Mutex<Directory>,
     /// The tables in which a sink without a preset has been found to have offsets.
     written: Mutex<BTreeSet<TableIdent>>,
     /// Whether a file that a `metadata-log` names has been found in the store.
@@ -121,7 +131,8 @@ impl Warehouse for Reader {
             body.metadata.location.insert_str(0, "file://");
         }
 
-        body.metadata.properties.retain(|key, _| !is_credential(key));
+        // The descriptions can be larger than the rest, and no engine reads them.
+        body.metadata.properties.retain(|key, _| !is_credential(key) && !key.starts_with(described::PROPERTY));
         body.metadata.properties.extend(selection.out_of_step.clone().map(|reason| (OUT_OF_STEP.to_owned(), reason)));
         let json = serde_json::to_vec(&body).map_err(|error| ConnectorError::fatal(error.to_string()))?;
         Ok(json.into())
@@ -155,7 +166,13 @@ impl Reader {
     }
 
     fn head(&self, table: &Entry) -> Result<LoadedTable, LoadError> {
-        for ident in table.stored_names.iter().filter_map(|levels| names::ident(levels)) {
+        let idents: Vec<_> = table.stored_names.iter().filter_map(|levels| names::ident(levels)).collect();
+        if let Some(home) = idents.first().filter(|_| self.settings.keys.mode().is_change_log()) {
+            let found = directory::read(&self.directory, &*self.catalog, home, idents.get(1));
+            return found.map_err(ConnectorError::from)?.ok_or(LoadError::Missing);
+        }
+
+        for ident in idents {
             match self.catalog.read_table(&ident) {
                 Err(CatalogError::NotFound(_)) => {}
                 loaded => return Ok(loaded.map_err(ConnectorError::from)?),

@@ -29,11 +29,18 @@ pub(crate) struct Alteration {
     /// Whether the rows need no repair afterwards. Otherwise the commit has no offsets, by which a task that starts
     /// after a crash finds the replaced column.
     pub is_complete: bool,
+    /// The table properties that change with it.
+    properties: Vec<(String, String)>,
 }
 
 impl Alteration {
     pub(crate) fn new(schema: Schema) -> Self {
-        Self { schema, conversions: Vec::new(), is_complete: false }
+        Self { schema, conversions: Vec::new(), is_complete: false, properties: Vec::new() }
+    }
+
+    /// Stores a description, with the schema that has its names.
+    pub(super) fn describing(schema: Schema, properties: Vec<(String, String)>) -> Self {
+        Self { is_complete: true, properties, ..Self::new(schema) }
     }
 
     /// Plans to convert the decimal columns of `stored` that have become text. A decimal does not remember its trailing
@@ -74,6 +81,7 @@ impl Alteration {
         let table = loaded(target.table.as_ref())?;
         let mut change = self.change(target, table);
         M::mark(&mut change.set_properties);
+        change.set_properties.extend(self.properties.iter().cloned());
         if let Some(refill) = &target.link.refill {
             change.set_properties.extend([refill.with_schema(metadata, &self.schema, now_ms())?.property()]);
         }

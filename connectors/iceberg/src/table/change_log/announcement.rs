@@ -1,19 +1,21 @@
 //! Follows the announcements in the topic of a history or a current table.
 //!
-//! What needs an order with the rows happens at once: the table is staged, and loses its former columns. Its creation and
-//! its new columns wait for the next commit, as a buffered record does. A row that comes first brings them itself, and so
-//! saves that commit. Only a row may replace a column, because the table then needs its rows again.
+//! What needs an order with the rows happens at once: the table is staged, stores the description with its new names, and
+//! loses its former columns. Its creation and its new columns wait for the next commit, as a buffered record does. A row that
+//! comes first brings them itself, and so saves that commit. Only a row may replace a column, because the table then needs
+//! its rows again.
 
 use super::{
     alteration::{Alteration, alter},
-    definition,
+    definition, description,
     link::{LogMode, LogSink, LogTarget},
     loss::Loss,
-    refill, skips,
+    naming, refill, skips,
 };
 use crate::{
     announced::Announced,
     assignment::{Assignment, Owned, Slot},
+    described::Received,
     error::{self, Failure, Rejection, TableGone},
     event::Event,
     kinds::EMPTY_TABLE_MISSING,
@@ -34,6 +36,8 @@ const RETRY: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 15 });
 #[derive(Default)]
 pub(crate) struct Announcements {
     unapplied: Option<Box<Unapplied>>,
+    /// The last one, while the table is not loaded or does not exist.
+    unstored: Option<Box<(Slot, Received)>>,
     /// Whether an announcement has led to the report that the table lacks its first changes.
     has_reported_start: bool,
 }
@@ -74,7 +78,40 @@ impl Announcements {
 
     pub(super) fn forget(&mut self, slot: Slot) {
         self.unapplied.take_if(|unapplied| unapplied.slot == slot);
+        self.unstored.take_if(|unstored| unstored.0 == slot);
         self.has_reported_start = false;
+    }
+
+    /// The announcement that a new table has to store.
+    pub(super) fn unstored(&self) -> Option<&Received> {
+        self.unstored.as_deref().map(|(_, received)| received)
+    }
+
+    /// Lets a loaded table follow that announcement. Returns whether the table has followed a later one.
+    #[inline]
+    pub(super) fn store<M: LogMode>(
+        &mut self,
+        table: &mut LogSink<M>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<bool, Failure> {
+        let Some((slot, received)) = self.unstored.as_deref().filter(|_| table.exists()) else { return Ok(false) };
+        let is_superseded = description::is_superseded(table, received);
+
+        let is_idle = table.buffered_records() == 0;
+        match description::store(table, (*slot, received), services, assignment) {
+            // A user may drop the table together with its source table.
+            Err(Failure::Task(error))
+                if TableGone::marks(&error) && is_idle && received.announcement.description.is_gone =>
+            {
+                table.unload(services);
+            }
+            outcome => outcome?,
+        }
+
+        naming::follow(table, services, assignment)?;
+        self.unstored = None;
+        Ok(is_superseded)
     }
 
     /// Takes an announcement, unless the table has a later record.
@@ -91,24 +128,33 @@ impl Announcements {
         let offset = event.record.offset();
         let begins = RefillMark::of(event.record.headers()) == Some(RefillMark::Begin);
 
-        // A table's first announcement needs no request.
-        let may_have_former =
-            table.exists() || !owned.table_offsets.is_empty() || !description.former_fields.is_empty();
-        let follows_former = M::REPLACES_ROWS && may_have_former && !description.is_gone;
+        let received = description::received(event, announcement, owned);
 
-        if (begins || follows_former) && !load(table, (slot, owned), offset, services, assignment)? {
+        // A table's first announcement needs no request.
+        let may_exist = table.exists() || !owned.table_offsets.is_empty() || !description.former_fields.is_empty();
+        let follows_former = M::REPLACES_ROWS && may_exist && !description.is_gone;
+        let describes = self.unstored.is_some() || (may_exist && received.is_some());
+
+        if (begins || follows_former || describes) && !load(table, (slot, owned), offset, services, assignment)? {
             return Ok(());
         }
+
+        // A failed attempt may have left this very announcement, which must be staged first.
+        self.unstored.take_if(|unstored| unstored.1.place.offset >= offset);
+        self.store(table, services, assignment)?;
         if begins {
             table.after_flush(services, assignment, |target| {
                 refill::begin_announced(target, (slot, offset), services, assignment)
             })?;
         }
-        if follows_former {
+
+        self.unstored = received.map(|received| Box::new((slot, received)));
+        let is_superseded = self.store(table, services, assignment)?;
+        if follows_former && !is_superseded {
             M::take_former_columns(table, announcement, offset, services, assignment)?;
         }
 
-        let describes_rows = !description.is_gone && !description.is_transformed;
+        let describes_rows = !description.is_gone && !description.is_transformed && !is_superseded;
         let model = describes_rows.then(|| model(event, row));
         let first_offset = self.waiting().map_or(offset, |(_, first)| first.min(offset));
         self.unapplied = Some(Box::new(Unapplied { slot, first_offset, offset, model, failure: None }));
@@ -157,15 +203,23 @@ impl Announcements {
             return Ok(());
         }
         self.check_start(table, owned, offset);
+        if self.store(table, services, assignment)? {
+            return Ok(());
+        }
 
         let Some(model) = unapplied.model.as_ref().map(Event::plain) else { return Ok(()) };
         let keys = &services.settings.keys;
         match table.target.as_deref_mut() {
-            None if keys.auto_create => definition::define_empty(table, &model, services, assignment),
-            Some(target) if target.link.is_provisional => definition::define_empty(table, &model, services, assignment),
+            None if keys.auto_create => {
+                definition::define_empty(table, (&model, self.unstored()), services, assignment)
+            }
+            Some(target) if target.link.is_provisional => {
+                definition::define_empty(table, (&model, None), services, assignment)
+            }
             Some(target) if keys.evolve => add_columns(target, &model, offset, services, assignment),
             _ => Ok(()),
-        }
+        }?;
+        self.store(table, services, assignment).map(drop)
     }
 
     /// Reports the gap of a table that has no record of its topic, because no row may follow that shows it.
@@ -197,8 +251,10 @@ impl Announcements {
     /// Adds what the table knows to the facts that the group's offset stores.
     pub(crate) fn note<M: LogMode>(&self, table: &LogSink<M>, announced: &mut Announced) {
         let failed = self.unapplied.as_ref().filter(|unapplied| unapplied.failure.is_some());
+        let unstored = self.unstored().filter(|received| !received.announcement.description.is_gone);
 
-        announced.unapplied_offset = failed.map(|unapplied| unapplied.offset);
+        let offsets = failed.map(|unapplied| unapplied.offset).into_iter();
+        announced.unapplied_offset = offsets.chain(unstored.map(|received| received.place.offset)).min();
         announced.is_start_known |= self.has_reported_start;
         announced.lacks_table = !table.exists() && (announced.lacks_table || table.is_missing());
     }
@@ -212,7 +268,7 @@ fn load<M: LogMode>(
     services: &Services,
     assignment: &Assignment,
 ) -> Result<bool, Failure> {
-    definition::load(table, &owned.partition.topic, services, assignment)?;
+    naming::load(table, &owned.partition.topic, services, assignment)?;
     let Some(target) = &table.target else { return Ok(true) };
     if !target.lacks_record(slot, offset) || target.offsets.has_other_than(&owned.partition) {
         return Ok(false);

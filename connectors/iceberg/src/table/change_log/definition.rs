@@ -1,4 +1,4 @@
-//! Loads a change log's table, or creates it: for its first change, or from an announcement if it has no row yet.
+//! Creates a change log's table: for its first change, or from an announcement if it has no row yet.
 //!
 //! The latter is [provisional](crate::provisional). Its first change defines its columns once more, and removes the mark
 //! before it is buffered. So an outdated announcement changes no table that has rows.
@@ -6,11 +6,16 @@
 //! Iceberg cannot drop a partition column, nor give its name to another. So only the first record partitions the table
 //! by the source's columns.
 
-use super::link::{LogLink, LogMode, LogSink};
+use super::{
+    link::{LogLink, LogMode, LogSink},
+    naming,
+};
 use crate::{
     assignment::Assignment,
+    described::{Described, Received},
     error::Failure,
     event::Event,
+    home::{self, Home, home_of},
     provisional::{MARK, is_provisional},
     row::{redefinition, schema::partition_spec},
     table::{Services, creation, target::loaded},
@@ -20,20 +25,10 @@ use levada_iceberg::{
     Commit, PartitionSpec, Schema,
     catalog::{CatalogError, NewTable},
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 /// Attempts to change the table while others change it too.
 const MAX_ATTEMPTS: usize = 10;
-
-/// Loads the table of a topic if it exists and is not up to date.
-pub(super) fn load<M: LogMode>(
-    table: &mut LogSink<M>,
-    topic: &Arc<str>,
-    services: &Services,
-    assignment: &Assignment,
-) -> Result<(), Failure> {
-    table.load(services, assignment, |metadata, branch| LogLink::new(topic, metadata, branch, &services.settings))
-}
 
 /// Whether the table exists, and its next change defines its columns.
 #[inline]
@@ -41,14 +36,14 @@ pub(super) fn awaits_first_change<M>(table: &LogSink<M>) -> bool {
     table.target.as_ref().is_some_and(|target| target.link.is_provisional)
 }
 
-/// Lets a change create a missing table, or define a provisional one.
+/// Lets a change create a missing table, or define a provisional one. A new table stores the last announcement before it.
 pub(super) fn define_by_change<M: LogMode>(
     table: &mut LogSink<M>,
-    event: &Event<'_>,
+    (event, announced): (&Event<'_>, Option<&Received>),
     services: &Services,
     assignment: &Assignment,
 ) -> Result<(), Failure> {
-    let new = new_table(table, event, services)?;
+    let new = new_table(table, event, announced, services)?;
     creation::check_fit(&new.schema, event, &table.settings, &services.settings.keys)?;
     if !table.exists() {
         return create(table, &new, event, services, assignment);
@@ -64,11 +59,11 @@ pub(super) fn define_by_change<M: LogMode>(
 /// Gives a missing or provisional table the columns of `model`, which has no values.
 pub(super) fn define_empty<M: LogMode>(
     table: &mut LogSink<M>,
-    model: &Event<'_>,
+    (model, announced): (&Event<'_>, Option<&Received>),
     services: &Services,
     assignment: &Assignment,
 ) -> Result<(), Failure> {
-    let mut new = new_table(table, model, services)?;
+    let mut new = new_table(table, model, announced, services)?;
     if table.exists() {
         return redefine(table, &new.schema, false, services, assignment);
     }
@@ -80,9 +75,20 @@ pub(super) fn define_empty<M: LogMode>(
     create(table, &new, model, services, assignment)
 }
 
-fn new_table<M: LogMode>(table: &LogSink<M>, event: &Event<'_>, services: &Services) -> Result<NewTable, Failure> {
+fn new_table<M: LogMode>(
+    table: &LogSink<M>,
+    event: &Event<'_>,
+    announced: Option<&Received>,
+    services: &Services,
+) -> Result<NewTable, Failure> {
     let mut new = creation::definition(M::define(event, &table.settings, &services.settings)?, services);
     M::mark(&mut new.properties);
+
+    let announced = announced.filter(|received| !received.announcement.description.is_gone);
+    new.properties.extend(announced.map(|received| Described::first(received, 0).property(None)));
+    if table.ident != table.home {
+        new.properties.insert(home::PROPERTY.to_owned(), Home::of_new(&table.home).value());
+    }
     Ok(new)
 }
 
@@ -93,11 +99,20 @@ fn create<M: LogMode>(
     services: &Services,
     assignment: &Assignment,
 ) -> Result<(), Failure> {
-    let created = creation::create(&table.ident, new, services)?;
-
     let topic = event.record.original_topic();
-    let link = LogLink::new(topic, &created.metadata, &table.settings.branch, &services.settings);
-    table.adopt(created, link, services, assignment)
+    if table.ident != table.home {
+        services.directory.lock().outdate(topic);
+    }
+
+    let created = creation::create(&table.ident, new, services)?;
+    if home_of(&created.metadata, &table.ident) != table.home {
+        table.mark_stale();
+        return Err(ConnectorError::retriable("a renamed table has just taken its name").into());
+    }
+
+    let link = LogLink::new(topic, &table.home, &created.metadata, &table.settings.branch, &services.settings);
+    table.adopt(created, link, services, assignment)?;
+    naming::follow(table, services, assignment)
 }
 
 fn redefine<M: LogMode>(

@@ -7,14 +7,16 @@ use super::loss::Loss;
 use crate::{
     assignment::{Assignment, Owned, Slot},
     config::{Settings, TableSettings},
+    described::{Columns, Described},
     error::{Failure, Rejection, TableGone},
     event::Event,
+    home::Home,
     offsets::{self, Numbering, Offsets, Origin},
     provisional::is_provisional,
     refill::Refill,
     resend::{self, Resend},
-    row::replacement::replaced_column,
-    staging::RESYNC_BRANCH,
+    row::{replacement::replaced_column, replayed::Replayed},
+    staging::{RESYNC_BRANCH, Staging},
     table::{
         Services,
         buffer::Kind,
@@ -26,8 +28,8 @@ use crate::{
 };
 use levada_connector_api::{ConnectorError, Diagnostic, Remedy, cluster::ACCEPT_KEY};
 use levada_iceberg::{Change, PartitionSpec, Schema, Snapshot, TableMetadata, catalog::TableIdent};
-use levada_table_format::records::TableAnnouncement;
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use levada_table_format::records::{Descriptions, TableAnnouncement};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Instant};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) type LogSink<M> = TableSink<LogLink<M>>;
@@ -96,6 +98,9 @@ pub(crate) trait LogMode: Send + Sized {
         Ok(())
     }
 
+    /// Forgets what it knows by the names of columns. Returns the property that their rename has to store too.
+    fn prepare_renaming(target: &mut LogTarget<Self>) -> Option<(String, String)>;
+
     /// Notes that the record at `offset` changes the table's columns.
     fn note_alteration(&mut self, _offset: i64) {}
 
@@ -141,6 +146,21 @@ pub(crate) struct LogLink<M> {
     pub mode: M,
     pub topic: Arc<str>,
     pub origin: Origin,
+    /// See [`crate::home`].
+    pub home: TableIdent,
+    pub former_name: Option<TableIdent>,
+    /// While the table lacks its source's name, the time of the next attempt and the number of earlier ones.
+    pub name_retry: Option<(Instant, u32)>,
+    /// The descriptions of the rows that are being written.
+    pub described: Described,
+    /// Their digest and the id of the published schema, as of the last load.
+    described_version: Option<(u64, i32)>,
+    /// The descriptions of the published rows and the last one that outdates views, until the worker has got them.
+    pub unreported_descriptions: Option<(Descriptions, Option<i64>)>,
+    /// The descriptions that the buffered changes of a rewound history are committed with.
+    pub rewound: Option<Described>,
+    /// Converts the rows that are read again.
+    pub replayed: Option<Box<Replayed>>,
     /// Set while rows are staged.
     pub refill: Option<Refill>,
     /// Set during a refill in step that is not staged. `refill` outranks it.
@@ -165,10 +185,17 @@ impl<M: LogMode> Link for LogLink<M> {
         Some(&self.topic)
     }
 
-    fn refresh(target: &mut Target<Self>, metadata: &mut Arc<TableMetadata>, _: &Services) -> Result<bool, Failure> {
+    fn refresh(
+        target: &mut Target<Self>,
+        metadata: &mut Arc<TableMetadata>,
+        services: &Services,
+    ) -> Result<bool, Failure> {
         target.link.refill = Refill::of_branch(metadata, &target.published_branch);
         target.link.resend = Resend::read(metadata, &target.published_branch);
         target.staging = target.link.refill.as_ref().map(|refill| refill.staging);
+
+        target.link.former_name = Home::read(metadata).and_then(|home| home.former_name());
+        target.link.read_descriptions(metadata, target.staging, &services.settings)?;
 
         if let Some(staging) = target.staging {
             staging.select_schema(metadata);
@@ -231,6 +258,9 @@ impl<M: LogMode> Link for LogLink<M> {
             change.set_properties.extend([refill.outdating(now_ms()).property()]);
         }
 
+        let rewound = target.link.rewound.clone();
+        change.set_properties.extend(rewound.map(|described| described.property(target.staging)));
+
         end_truncated_resend(target, change);
         M::complete(target, change)
     }
@@ -257,7 +287,13 @@ impl<M: LogMode> Link for LogLink<M> {
 }
 
 impl<M: LogMode> LogLink<M> {
-    pub(super) fn new(topic: &Arc<str>, metadata: &TableMetadata, branch: &str, settings: &Settings) -> Self {
+    pub(super) fn new(
+        topic: &Arc<str>,
+        home: &TableIdent,
+        metadata: &TableMetadata,
+        branch: &str,
+        settings: &Settings,
+    ) -> Self {
         let origin = Origin { cluster: settings.cluster.id.clone(), recoveries: settings.cluster.recoveries };
 
         // The task that has replaced a column may have ended before it could report that.
@@ -269,6 +305,14 @@ impl<M: LogMode> LogLink<M> {
             mode: M::new(metadata),
             topic: Arc::clone(topic),
             origin,
+            home: home.clone(),
+            former_name: None,
+            name_retry: None,
+            described: Described::default(),
+            described_version: None,
+            unreported_descriptions: None,
+            rewound: None,
+            replayed: None,
             refill: None,
             resend: None,
             base: 0,
@@ -277,6 +321,30 @@ impl<M: LogMode> LogLink<M> {
             was_empty: offsets::history(metadata, branch).next().is_none(),
             is_provisional: is_provisional(metadata),
         }
+    }
+
+    /// `metadata` is the catalog's.
+    fn read_descriptions(
+        &mut self,
+        metadata: &TableMetadata,
+        staging: Option<Staging>,
+        settings: &Settings,
+    ) -> Result<(), Failure> {
+        let version = Some((Described::digest(metadata, staging), metadata.current_schema_id));
+        if self.described_version == version {
+            return Ok(());
+        }
+
+        let table = Columns { schema: metadata.schema()?, ignores_case: settings.keys.case_insensitive };
+        let published = Described::read(metadata, None);
+        let reported = published.report(table);
+        let outdated_at = published.outdated_at().max(reported.outdated_at());
+        self.unreported_descriptions = Some((reported, outdated_at));
+
+        self.described = Described::read(metadata, staging);
+        self.described_version = version;
+        self.replayed = None;
+        Ok(())
     }
 
     /// Begins a commit whose first record has `offset`. `skip` is the loss in its [skipped offsets](Self::skipped_offsets).
@@ -299,9 +367,19 @@ impl<M: LogMode> LogLink<M> {
         self.buffers_overwrite = false;
 
         let is_first = stored.get(&owned.partition).is_none();
-        if self.base > base || (is_first && end > 0) {
+        let is_discontinuous = self.base > base || (is_first && end > 0);
+        let is_restored = stored.origin.as_ref().is_some_and(|origin| *origin != self.origin);
+
+        // The last descriptions may lie beyond the last change.
+        if is_discontinuous || is_restored {
+            self.base = self.base.max(self.described.end_position().saturating_sub(offset));
+        } else if end == 0 {
+            self.base = self.base.max(self.described.end_position().saturating_sub(offset + 1));
+        }
+
+        if is_discontinuous {
             self.unreported = Some(Loss::Discontinuity);
-        } else if stored.origin.as_ref().is_some_and(|origin| *origin != self.origin) {
+        } else if is_restored {
             self.unreported = Some(Loss::Restore);
         } else if is_first && offset > 0 && owned.may_lack_start() {
             self.unreported = Some(Loss::LateStart { empty_start: self.was_empty.then(|| owned.begins_at(offset)) });

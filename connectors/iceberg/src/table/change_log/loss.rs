@@ -21,6 +21,10 @@ pub(crate) enum Loss {
     Restore,
     #[error("earlier rows have no value in the new column `{0}`")]
     ReplacedColumn(String),
+    #[error("a column was renamed, and earlier rows differ from later ones in the field `{0}`, which is bound by name")]
+    RenamedField(String),
+    #[error("a column was renamed, which iceberg.tables.evolve-schema-enabled=false keeps it from following")]
+    KeptNames,
     #[error("it has no key, and an update or a delete has matched none of its rows")]
     UnmatchedRow,
     #[error("its data file {0} does not exist")]

@@ -10,10 +10,14 @@
 //! A record with a column's new type can come before both. It leaves the earlier rows without values, so it
 //! opens the refill itself, and the sink reports a gap that requests it.
 
-use super::link::{LogMode, LogSink, LogTarget};
+use super::{
+    description,
+    link::{LogMode, LogSink, LogTarget},
+};
 use crate::{
     assignment::{Assignment, Slot},
     current,
+    described::Described,
     error::Failure,
     event::{Action, Event},
     offsets::Offsets,
@@ -296,6 +300,9 @@ fn publish<M: LogMode>(
         let mut change = offsets.into_change(metadata, &target.offsets_key);
         change.remove_properties.push(refill::PROPERTY.to_owned());
         change.remove_properties.extend(target.link.resend.map(|_| resend::PROPERTY.to_owned()));
+
+        Described::publish(metadata, staging, &mut change);
+        description::mark_outdated(table, target.link.described.outdated_at(), services)?;
 
         if ending == Ending::Truncation || target.link.refill.as_ref().is_some_and(|refill| !refill.is_announced) {
             M::complete_refill(target, &mut change)?;

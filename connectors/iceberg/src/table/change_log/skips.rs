@@ -42,7 +42,7 @@ fn skipped_start<M: LogMode>(
     let is_untouched = !owned.is_trimmed && owned.table_offsets.is_empty() && owned.first.is_none();
     let Some(start) = owned.start.filter(|_| is_untouched && owned.may_lack_start()) else { return Ok(None) };
 
-    // Nothing could fill the old table of a rename.
+    // Nothing could fill the table of a gone source table.
     if owned.announced.gone.is_some() || !skips_changes(&*services.context, &owned.partition, 0..start)? {
         return Ok(None);
     }

@@ -2,12 +2,13 @@
 
 use super::{
     announcement::Announcements,
-    definition,
+    definition, description,
     link::{LogMode, LogSink, LogTarget},
-    refill, resend, skips,
+    naming, refill, resend, skips,
 };
 use crate::{
     assignment::{Assignment, Owned, Slot},
+    described::{Columns, Place, Received},
     error::{Failure, Rejection, TableGone},
     event::{Action, Event},
     refill::Refill,
@@ -21,7 +22,7 @@ use crate::{
 use levada_connector_api::{ConnectorError, Diagnostic, cluster::with_empty_start};
 use levada_iceberg::catalog::TableIdent;
 use levada_table_format::records::{HoldEnd, OpenRefill, RefillMark};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 /// The table of one topic.
 pub(crate) struct LogWriter<M> {
@@ -51,7 +52,7 @@ impl<M: LogMode> LogWriter<M> {
     }
 
     pub(crate) fn load(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
-        definition::load(&mut self.table, &self.topic, services, assignment)
+        naming::load(&mut self.table, &self.topic, services, assignment)
     }
 
     /// Whether the next event has to wait for the catalog.
@@ -60,14 +61,34 @@ impl<M: LogMode> LogWriter<M> {
         self.table.is_closed() || self.table.target.as_deref().is_some_and(M::needs_preparation)
     }
 
-    pub(crate) fn is_provisional(&self) -> bool {
+    fn is_provisional(&self) -> bool {
         definition::awaits_first_change(&self.table)
     }
 
-    /// Loads the table, or creates it for an event.
-    pub(crate) fn open(
+    /// Loads or creates the table ahead of a batch's first change. `announcement` is the last one before that in the batch.
+    pub(crate) fn open_ahead(
+        &mut self,
+        (event, announcement): (&Event<'_>, Option<&Event<'_>>),
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let Some(&(_, owned)) = assignment.of_topic(Some(&self.topic)).first() else { return Ok(()) };
+
+        // A history that was deleted begins with earlier changes, which may have other columns.
+        self.load(services, assignment)?;
+        if !M::REPLACES_ROWS && !self.table.exists() && !owned.table_offsets.is_empty() {
+            return Ok(());
+        }
+
+        let received = announcement.and_then(|event| description::received(event, &event.announcement().ok()??, owned));
+        self.open(event, received.as_ref(), services, assignment)
+    }
+
+    /// Loads the table, or creates it for an event. `upcoming` is an announcement before it that has yet to be taken.
+    fn open(
         &mut self,
         event: &Event<'_>,
+        upcoming: Option<&Received>,
         services: &Services,
         assignment: &Assignment,
     ) -> Result<(), Failure> {
@@ -79,7 +100,8 @@ impl<M: LogMode> LogWriter<M> {
         }
 
         if event.has_row() {
-            definition::define_by_change(&mut self.table, event, services, assignment)
+            let announced = upcoming.or(self.announcements.unstored());
+            definition::define_by_change(&mut self.table, (event, announced), services, assignment)
         } else {
             Ok(())
         }
@@ -93,9 +115,10 @@ impl<M: LogMode> LogWriter<M> {
         }
 
         let named = table_name(event.record.topic(), services)?;
-        let is_other = named != self.table.ident;
+        let is_other = named != self.table.home;
         if is_other {
-            *self = Self::new(&self.topic, named, services);
+            let announcements = std::mem::take(&mut self.announcements);
+            *self = Self { announcements, ..Self::new(&self.topic, named, services) };
         }
 
         self.is_name_guessed = false;
@@ -135,12 +158,31 @@ impl<M: LogMode> LogWriter<M> {
         }
 
         if self.is_closed() {
-            self.open(event, services, assignment)?;
+            self.open(event, None, services, assignment)?;
         }
+        self.announcements.store(&mut self.table, services, assignment)?;
         if self.is_provisional() && event.has_row() {
-            definition::define_by_change(&mut self.table, event, services, assignment)?;
+            definition::define_by_change(&mut self.table, (event, None), services, assignment)?;
         }
 
+        let loaded = self.table.target.as_deref_mut().zip(assignment.get(slot));
+        match loaded
+            .and_then(|(target, owned)| description::with_present_names(target, event, owned, &services.settings))
+        {
+            Some(record) => self.take_loaded(&Event::plain(&record), slot, services, assignment),
+            None => self.take_loaded(event, slot, services, assignment),
+        }
+    }
+
+    /// Takes a change or an end marker, once the table is loaded.
+    #[inline]
+    fn take_loaded(
+        &mut self,
+        event: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
         let place = (slot, event.record.offset());
         let is_new = !self.table.has_record(event.record, slot, assignment)?;
         match RefillMark::of(event.record.headers()) {
@@ -185,7 +227,10 @@ impl<M: LogMode> LogWriter<M> {
             return Ok(());
         }
 
-        self.table.with_target(|table, target| M::take(table, target, event, slot, services, assignment))
+        self.table.with_target(|table, target| {
+            description::check_first_row(target, event, &services.settings);
+            M::take(table, target, event, slot, services, assignment)
+        })
     }
 
     /// Commits the buffer, and applies an announcement below `cut_offset`. Returns whether the rows have got a snapshot.
@@ -197,7 +242,46 @@ impl<M: LogMode> LogWriter<M> {
     ) -> Result<bool, Failure> {
         let has_committed = self.table.commit(services, assignment)?;
         self.announcements.apply_due(&mut self.table, cut_offset, services, assignment)?;
+        self.retry_name(services, assignment)?;
         Ok(has_committed)
+    }
+
+    /// When [`Self::commit`] has work even without a record.
+    pub(crate) fn due_at(&self) -> Option<Instant> {
+        let name_retry = self.table.target.as_ref().and_then(|target| target.link.name_retry);
+        self.announcements.retry_at().into_iter().chain(name_retry.map(|(at, _)| at)).min()
+    }
+
+    fn retry_name(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let Some(target) = self.table.target.as_deref().filter(|_| self.table.buffered_records() == 0) else {
+            return Ok(());
+        };
+
+        // A lane outlives its partition, and then belongs to another task.
+        let is_due = target.is_renaming || target.link.name_retry.is_some_and(|(at, _)| at <= Instant::now());
+        if is_due && !assignment.of_topic(Some(&self.topic)).is_empty() {
+            self.table.mark_stale();
+            self.load(services, assignment)?;
+        }
+        Ok(())
+    }
+
+    /// Gives the worker the table's descriptions, if they have changed. After a failure, the next call tries again.
+    pub(crate) fn report_descriptions(&mut self, services: &Services) {
+        let Some(target) = &mut self.table.target else { return };
+        if let Err(failure) = description::report(target, services) {
+            let error = failure.of_table(&target.ident);
+            tracing::debug!(%error, "the descriptions could not be reported");
+        }
+    }
+
+    pub(crate) fn has_unreported_descriptions(&self) -> bool {
+        self.table.target.as_ref().is_some_and(|target| target.link.unreported_descriptions.is_some())
+    }
+
+    /// Whether the loaded table has stored that its source table is gone.
+    pub(crate) fn has_gone_source(&self) -> bool {
+        self.table.target.as_ref().is_some_and(|target| target.link.described.is_gone())
     }
 
     /// Loads a known table again. If a user has dropped it after its source table was gone, and the lane `is_idle`, it is
@@ -208,8 +292,12 @@ impl<M: LogMode> LogWriter<M> {
         services: &Services,
         assignment: &Assignment,
     ) -> Result<bool, Failure> {
-        match self.table.refresh(services, assignment) {
-            // Users drop the old table of a rename, as its report asks them to.
+        if !self.table.exists() {
+            return Ok(false);
+        }
+
+        match self.load(services, assignment) {
+            // Users drop such a table, as its report asks them to.
             Err(Failure::Task(error))
                 if TableGone::marks(&error) && is_idle && assignment.gone(&self.topic).is_some() =>
             {
@@ -231,7 +319,7 @@ impl<M: LogMode> LogWriter<M> {
         self.load(services, assignment)?;
         skips::check(&mut self.table, owned, services)?;
 
-        // Users drop the old table of a rename, and nothing could fill it again.
+        // Users drop the table of a gone source table, and nothing could fill it again.
         let was_written = owned.is_trimmed || !owned.table_offsets.is_empty();
         if was_written && !self.table.exists() && owned.announced.gone.is_none() {
             let text =
@@ -303,6 +391,14 @@ pub(crate) fn number<M: LogMode>(
     if target.buffer.operations.is_empty() {
         let skip = skips::loss(target, owned, services)?;
         target.link.begin(&target.offsets, owned, event.record.offset(), skip)?;
+
+        let link = &mut target.link;
+        link.rewound = None;
+        if !M::REPLACES_ROWS && target.offsets.numbering.is_some_and(|stored| link.base > stored.base) {
+            let first = Place { topic_id: owned.topic_id.clone(), offset: event.record.offset() };
+            let columns = Columns { schema: target.mapper.schema(), ignores_case: settings.keys.case_insensitive };
+            link.rewound = link.described.rewound(&first, link.base, columns);
+        }
     }
 
     if target.link.base > 0 && event.has_row() {

@@ -116,6 +116,13 @@ impl LogMode for Current {
         })
     }
 
+    /// A former id column may lose its name, and leave the table.
+    fn prepare_renaming(target: &mut LogTarget<Self>) -> Option<(String, String)> {
+        target.link.mode.binding.schema = None;
+        target.mapper.forget_id_columns();
+        None
+    }
+
     fn note_alteration(&mut self, offset: i64) {
         self.altered_end_offset = Some(offset + 1);
     }
@@ -232,7 +239,7 @@ fn bind(
     follow(table, target, event, Some(&shape), services, assignment)?;
 
     let id_fields = id_fields(target, &shape, services)?;
-    if id_fields != target.link.mode.binding.indexed || shape.has_key == target.mapper.is_keyless() {
+    if !target.link.mode.binding.indexes(&id_fields) || shape.has_key == target.mapper.is_keyless() {
         // After a restart, a truncation should not be committed without the rows that follow it.
         if target.buffer.operations.iter().any(|operation| operation.kind != Kind::Truncate) {
             table.flush(target, services, assignment)?;

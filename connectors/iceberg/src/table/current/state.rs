@@ -24,8 +24,6 @@ pub(crate) struct Current {
     pub(super) cut_offset: Option<i64>,
     /// The offset after the last record for which this task has changed the columns.
     pub(super) altered_end_offset: Option<i64>,
-    /// Where the table's records ended when this task emptied it, because its source table was renamed.
-    pub(super) retired_end_offset: Option<i64>,
 }
 
 /// How the records of a current table map to it.
@@ -47,6 +45,12 @@ impl Binding {
             self.shapes.swap(0, index);
         }
         found.is_some() && self.has_schema(schema)
+    }
+
+    /// Whether the key index is one of these columns, whatever their names are.
+    pub(super) fn indexes(&self, fields: &[Field]) -> bool {
+        let is_same = |(own, other): (&Field, &Field)| own.id == other.id && own.kind == other.kind;
+        self.indexed.len() == fields.len() && self.indexed.iter().zip(fields).all(is_same)
     }
 
     pub(super) fn has_schema(&self, schema: &Arc<Schema>) -> bool {

@@ -4,14 +4,7 @@ use super::{former_columns, state::Current};
 use crate::{
     assignment::{Assignment, Slot},
     current::LoadedKeys,
-    error::{Failure, TableGone},
-    refill, resend,
-    table::{
-        Services,
-        change_log::LogWriter,
-        target::loaded,
-        transition::{self, Rows, Transition},
-    },
+    table::{Services, change_log::LogWriter},
 };
 use levada_iceberg::MAIN_BRANCH;
 use std::time::Instant;
@@ -80,57 +73,5 @@ impl CurrentWriter {
             former_columns::drop_due(table, &mut target, services, assignment);
             table.target = Some(target);
         }
-    }
-
-    /// The offset after the table's last committed or buffered record. `None` until it is loaded for that partition.
-    pub(crate) fn taken_end_offset(&self, slot: Slot) -> Option<i64> {
-        Some(self.log.table.target.as_ref()?.cursors.get(&slot)?.next)
-    }
-
-    /// Whether the table has been [retired](Self::retire_rows) since its last record.
-    pub(crate) fn is_retired(&self, slot: Slot) -> bool {
-        let retired_end_offset = self.state().and_then(|current| current.retired_end_offset);
-        retired_end_offset.is_some() && retired_end_offset == self.taken_end_offset(slot)
-    }
-
-    /// Empties the table, including an unfinished refill. It is not dropped, because that would leave its files to
-    /// nobody's maintenance, and lose its tags.
-    pub(crate) fn retire_rows(
-        &mut self,
-        slot: Slot,
-        services: &Services,
-        assignment: &Assignment,
-    ) -> Result<(), Failure> {
-        let Some(end_offset) = self.taken_end_offset(slot) else { return Ok(()) };
-
-        let outcome = self.log.table.after_flush(services, assignment, |target| {
-            transition::commit_all(target, services, assignment, |target, metadata| {
-                // Otherwise the rows are those of another topic, or another task has written later ones.
-                let is_own = target.cursors.get(&slot).is_some_and(|cursor| cursor.committed == Some(end_offset));
-                let files = loaded(target.table.as_ref())?.live_files(&target.published_branch)?.data;
-                if !is_own || (files.is_empty() && !target.is_staging()) {
-                    return Ok(None);
-                }
-
-                let mut change = target.offsets.clone().into_change(metadata, &target.offsets_key);
-                change.remove_all = true;
-                change.remove_properties.extend(target.is_staging().then(|| refill::PROPERTY.to_owned()));
-                change.remove_properties.extend(target.link.resend.map(|_| resend::PROPERTY.to_owned()));
-
-                target.pacing.note_commit(&[]);
-                Ok(Some(Transition { schema: metadata.schema()?.clone(), rows: Rows::Discard, change }))
-            })
-        });
-
-        match outcome {
-            // A user has dropped it.
-            Err(Failure::Task(error)) if TableGone::marks(&error) => {}
-            outcome => outcome?,
-        }
-
-        if let Some(current) = self.state_mut() {
-            current.retired_end_offset = Some(end_offset);
-        }
-        Ok(())
     }
 }

@@ -1,5 +1,6 @@
-//! How a mirrored table's stored state takes part in its loads.
+//! How a mirrored table's stored state takes part in its loads and its renames.
 
+use super::steps::Planner;
 use crate::{
     assignment::Assignment,
     error::Failure,
@@ -8,15 +9,16 @@ use crate::{
     offsets::Offsets,
     table::{
         Services,
+        rename::Renamed,
         target::{Link, Target},
     },
 };
 use levada_connector_api::ConnectorError;
-use levada_iceberg::TableMetadata;
+use levada_iceberg::{TableMetadata, catalog::TableIdent};
 use std::sync::Arc;
 
 impl Link for Tracked {
-    const IS_RENAMED: bool = true;
+    const HAS_HOME: bool = false;
     const AWAITS_ROWS: bool = true;
     const KEEPS_STAGED_SNAPSHOTS: bool = true;
 
@@ -55,5 +57,25 @@ impl Link for Tracked {
             offsets.clear();
         }
         Ok(offsets)
+    }
+}
+
+impl Renamed for Tracked {
+    fn former_name(&self) -> Option<TableIdent> {
+        let (namespace, name) = self.state.former_name.clone()?;
+        Some(TableIdent { namespace, name })
+    }
+
+    fn store_former_name(
+        target: &mut Target<Self>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let metadata = target.reload(services, assignment)?;
+        let TableIdent { namespace, name } = target.ident.clone();
+
+        let planner = Planner::new(target, &metadata, &services.settings.keys)?;
+        let transition = planner.store(|state| state.former_name = Some((namespace, name)))?;
+        transition.commit(target, &metadata, None, services, assignment)
     }
 }

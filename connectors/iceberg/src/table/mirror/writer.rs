@@ -1,7 +1,7 @@
 //! Takes the events of one topic with `preset=mirror`: finds or creates its table, and lets it follow the source before
 //! each event is buffered.
 
-use super::{rename, steps::Planner};
+use super::steps::Planner;
 use crate::{
     assignment::{Assignment, Owned, Slot},
     error::Failure,
@@ -11,7 +11,7 @@ use crate::{
     offsets,
     row::schema,
     survey::has_rows,
-    table::{Services, creation, sink::TableSink},
+    table::{Services, creation, rename, sink::TableSink},
 };
 use levada_connector_api::{ConnectorError, Diagnostic, ErrorKind, Remedy, SinkRecord};
 use levada_iceberg::{
