@@ -193,7 +193,7 @@ pub(crate) fn marked_truncation() -> SourceRecord {
 }
 
 /// The name of a class without its package, and without `$Key` or `$Value`.
-fn simple_name(class: &Class) -> &'static str {
+pub(crate) fn simple_name(class: &Class) -> &'static str {
     class.name.rsplit('.').next().and_then(|name| name.split('$').next()).unwrap_or_default()
 }
 

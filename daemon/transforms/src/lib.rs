@@ -21,6 +21,7 @@ mod field_path;
 mod iceberg;
 mod marks;
 pub mod predicate;
+mod renames;
 mod schemas;
 mod table_rows;
 #[cfg(test)]
@@ -38,6 +39,7 @@ pub use chained::Chained;
 pub use class::{Class, below};
 pub use effects::{Effects, FieldChange, Passage, effects, hiding_keys, is_truncation, passes_marks};
 pub use marks::{Destination, MarkerPath, is_marker};
+pub use renames::{Difference, Matched, RenameComparison, RenamedParts, TopicPair};
 
 use levada_connector_api::{
     ConnectorConfig, Projection, Result, TopicPartition,
