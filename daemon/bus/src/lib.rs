@@ -25,12 +25,12 @@ pub(crate) use metadata_tracker::MetadataTracker;
 pub use model::{
     AckReport, AssignmentStrategy, ConsumedRecord, ConsumerEvent, ConsumerOptions, GroupDescription, GroupPosition,
     GroupPositions, LostRecords, OffsetReset, PartitionRecords, ProduceFailure, ProducerOptions, ProducerRecord,
-    TopicDescription, TopicRecord, WriteRecord,
+    TopicAcl, TopicDescription, TopicRecord, WriteRecord,
 };
 pub use owner::OwnerToken;
 
 use levada_connector_api::{Committed, Config, TopicPartition};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::sync::Notify;
 
 /// Result of a bus call.
@@ -105,6 +105,10 @@ pub trait BusAdmin: Send + Sync {
 
     /// The names and ids of those `topics` that exist and have an id.
     fn topic_ids<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<Vec<(String, String)>>>;
+
+    /// The ACLs that apply to a topic by its name, a prefix or the wildcard, whether or not it exists. A cluster without an
+    /// authorizer has none. It needs the permission to describe the cluster.
+    fn topic_acls<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<BTreeSet<TopicAcl>>>;
 
     /// End offset (exclusive) of each partition, in order.
     fn end_offsets(&self, partitions: &[TopicPartition]) -> BoxFuture<'_, Result<Vec<i64>>>;

@@ -336,3 +336,16 @@ pub struct GroupDescription {
     /// How many members it has.
     pub members: usize,
 }
+
+/// What an ACL says about a topic, whichever pattern has matched that.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicAcl {
+    /// For example `User:alice`.
+    pub principal: String,
+    /// The client's address, or `*`.
+    pub host: String,
+    /// Kafka's code of the operation.
+    pub operation: i8,
+    /// Kafka's code for allowing or denying it.
+    pub permission: i8,
+}

@@ -3,7 +3,7 @@
 use super::{NativeBus, consumer::consumed, error_map::bus_error};
 use crate::{
     BoxFuture, BusAdmin, ConsumerOptions, GroupDescription, GroupPosition, GroupPositions, NewTopic, PartitionRecords,
-    Result, TopicDescription,
+    Result, TopicAcl, TopicDescription,
 };
 use levada_client::{
     ClientError, PartitionReader, ReaderOptions, TopicName,
@@ -15,13 +15,21 @@ use levada_client::{
 use levada_connector_api::{Committed, TopicPartition};
 use levada_kafka_wire::{
     ErrorCode,
-    messages::create_topics::{CreatableTopic, CreateTopicsRequest},
+    messages::{
+        create_topics::{CreatableTopic, CreateTopicsRequest},
+        describe_acls::DescribeAclsRequest,
+    },
 };
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
+
+/// The codes in a filter of ACLs: any value, the resource type of topics, and the patterns that match a name.
+const ACL_ANY: i8 = 1;
+const ACL_TOPIC: i8 = 2;
+const ACL_MATCH: i8 = 2;
 
 impl BusAdmin for NativeBus {
     fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<bool>>> {
@@ -90,6 +98,37 @@ impl BusAdmin for NativeBus {
             let found = found.map_err(|error| bus_error("lookup of topic ids", error))?;
             let identified = found.iter().filter(|topic| !topic.id.is_nil());
             Ok(identified.map(|topic| (topic.name.to_string(), topic.id.to_string())).collect())
+        })
+    }
+
+    fn topic_acls<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<BTreeSet<TopicAcl>>> {
+        let request = DescribeAclsRequest {
+            resource_type_filter: ACL_TOPIC,
+            resource_name_filter: Some(topic.to_owned()),
+            pattern_type_filter: ACL_MATCH,
+            principal_filter: None,
+            host_filter: None,
+            operation: ACL_ANY,
+            permission_type: ACL_ANY,
+        };
+
+        Box::pin(async move {
+            let failed = |error| bus_error(format!("lookup of the ACLs of topic {topic}"), error);
+            let response = call(&*self.transport, request, super::CALL_DEADLINE).await.map_err(failed)?;
+
+            let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            if !matches!(code, ErrorCode::None | ErrorCode::SecurityDisabled) {
+                let subject = "ACLs".to_owned();
+                return Err(failed(ClientError::Refused { subject, code, message: response.error_message }));
+            }
+
+            let acls = response.resources.into_iter().flat_map(|resource| resource.acls).map(|acl| TopicAcl {
+                principal: acl.principal,
+                host: acl.host,
+                operation: acl.operation,
+                permission: acl.permission_type,
+            });
+            Ok(acls.collect())
         })
     }
 

@@ -12,14 +12,14 @@ use super::{
 };
 use crate::{
     BoxFuture, BusAdmin, BusError, ConsumerOptions, GroupDescription, GroupPositions, NewTopic, PartitionRecords,
-    Result, TopicDescription, external::Role, native::CALL_DEADLINE,
+    Result, TopicAcl, TopicDescription, external::Role, native::CALL_DEADLINE,
 };
 use levada_connector_api::{Committed, TopicPartition};
 use rdkafka::{
     admin::{self, AdminOptions, TopicReplication, TopicResult},
     error::RDKafkaErrorCode as Code,
 };
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The limit of concurrent clients. Each has four threads, and a thousand tasks may all need a topic at once.
@@ -124,6 +124,10 @@ impl BusAdmin for RdkafkaBus {
 
     fn topic_ids<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<Vec<(String, String)>>> {
         Box::pin(async move { self.admin().await?.direct.topic_ids(topics).await })
+    }
+
+    fn topic_acls<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<BTreeSet<TopicAcl>>> {
+        Box::pin(async move { self.admin().await?.direct.topic_acls(topic).await })
     }
 
     fn end_offsets(&self, partitions: &[TopicPartition]) -> BoxFuture<'_, Result<Vec<i64>>> {
