@@ -6,7 +6,7 @@ use super::{
     turn::Turn,
 };
 use crate::{
-    pipeline::{Pipeline, Sink},
+    pipeline::{Pipeline, Role, Sink},
     planning::{Assessment, ChangedTable, Consumers, Loss, NeedsUser, Step, outdated_copies},
 };
 use levada_connector_api::{Diagnostic, Remedy};
@@ -37,6 +37,22 @@ fn moved_files(pipeline: &Pipeline, log: &Sink) -> Option<(String, Diagnostic)> 
         .with_occurrence(pipeline.name())
         .with_remedy(Remedy::levada("Unless a loader moves them, run", "verify", &[log.name()], &[]));
     (!log.dismissals.contains(&note.id())).then(|| (log.name().to_owned(), note))
+}
+
+/// Whether a table has something open. The notice of a dropped table is never dismissed in a pipeline that `has_logs`, but once
+/// it is settled, only a keyed copy would show it. Such tables can be thousands, and each step would assess them all.
+fn needs_assessment(consumers: &Consumers<'_>, record: &TableRecord, has_logs: bool) -> bool {
+    let own = consumers.pipeline.own_review(record);
+    let is_settled_drop = has_logs
+        && record.is_gone
+        && record.changes.iter().all(|change| change.is_about_drop() && change.revision <= own.settled)
+        && record.holds(&own).next().is_none();
+    if !is_settled_drop {
+        return record.is_open(&own);
+    }
+
+    let is_keyed = |sink: &Sink| sink.role == Role::Keyed;
+    consumers.pipeline.sinks.iter().any(is_keyed) && consumers.sinks(record).any(is_keyed) && record.is_open(&own)
 }
 
 /// The assessments of one source's tables.
@@ -78,7 +94,7 @@ impl Survey {
                 || record.awaits_repair_end
                 || record.changes.iter().any(|change| change.is_announced_rename)
                 || (record.migrated.is_some() && !logs.is_empty());
-            if concerns_sink || (record.has_changes() && record.is_open(&pipeline.own_review(record))) {
+            if concerns_sink || (record.has_changes() && needs_assessment(consumers, record, !logs.is_empty())) {
                 survey.add(consumers, record);
             }
         }
