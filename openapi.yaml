@@ -3526,8 +3526,9 @@ components:
         type: object
         required: [table, state]
         properties:
-          table: {type: string}
+          table: {type: string, description: Its present name}
           topic: {type: [string, "null"]}
+          named_topic: {type: string, description: "The topic that its present name would have. Only if it has another one, as after a rename"}
           state: {enum: [waiting, copying, streaming, out_of_date, stopped, dropped]}
           user_action: {enum: [paused, removed, null], description: "Set if it is stopped only by a pause, or dropped because the source's configuration leaves it out"}
           flow: {$ref: "#/components/schemas/TableFlow"}

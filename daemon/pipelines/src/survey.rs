@@ -25,7 +25,16 @@ pub(crate) struct FullStatus {
 struct Row {
     table: TableStatus,
     state: String,
+    /// See [`searched`].
     lowercase_name: String,
+}
+
+/// The text in which a search finds a table: its name, and the topic that it has kept after a rename.
+fn searched(table: &TableStatus) -> String {
+    match (&table.topic, &table.named_topic) {
+        (Some(topic), Some(_)) => format!("{}\n{topic}", table.table).to_lowercase(),
+        _ => table.table.to_lowercase(),
+    }
 }
 
 impl FullStatus {
@@ -52,7 +61,7 @@ impl FullStatus {
             sink.unread_topics.clear();
         }
 
-        let row = |table: TableStatus| Row { state: state(&table), lowercase_name: table.table.to_lowercase(), table };
+        let row = |table: TableStatus| Row { state: state(&table), lowercase_name: searched(&table), table };
         Self { head, rows: tables.into_iter().map(row).collect(), totals }
     }
 

@@ -161,10 +161,7 @@ fn follows_from_own(symptom: &Report<'_>, problem_kind: &Report<'_>) -> bool {
         }
         _ if symptom.awaits_rows() => problem_kind.is_stop() && other.topic == own.topic,
         _ if symptom.is_being_repaired() => problem_kind.is_stop() && own.table == other.table,
-        _ if own.kind == NEEDS_RESYNC => {
-            (other.kind == TABLE_CHANGED || is_gap(other))
-                && own.table.as_ref().is_some_and(|table| concerns(other, table))
-        }
+        _ if own.kind == NEEDS_RESYNC => (other.kind == TABLE_CHANGED || is_gap(other)) && has_table_of(other, own),
         _ => is_gap(own) && own.remedies.is_empty() && problem_kind.awaits_rows() && other.topic == own.topic,
     }
 }
@@ -181,9 +178,12 @@ fn stops_all_tables(report: &Report<'_>) -> bool {
     report.kind_name() == CONVERTER_MISMATCH && report.connector.circumstances.sources.iter().all(is_named)
 }
 
-/// Whether a report names a table, or its usual topic.
-fn concerns(report: &Diagnostic, table: &str) -> bool {
-    report.table.as_deref() == Some(table) || report.topic.as_ref().is_some_and(|topic| is_usual_topic(topic, table))
+/// Whether a report names the table of a `note`, or its topic. The note has that topic only if it is not the usual one.
+fn has_table_of(report: &Diagnostic, note: &Diagnostic) -> bool {
+    let Some(table) = &note.table else { return false };
+    let is_its = |topic: &String| note.topic.as_ref().map_or_else(|| is_usual_topic(topic, table), |own| own == topic);
+
+    report.table == note.table || report.topic.as_ref().is_some_and(is_its)
 }
 
 /// Groups with the same likeness can share an action.

@@ -11,8 +11,7 @@ use levada_status::{
     standing::{Flow, Reason, TableStanding},
 };
 use levada_table_sync::{
-    Verdict,
-    history::TABLE_KEY,
+    TableRecord, Verdict,
     source::{Phase, TableCopy},
 };
 use serde::{Deserialize, Serialize, Serializer};
@@ -26,6 +25,9 @@ pub struct TableStatus {
     pub table: String,
     /// Its topic.
     pub topic: Option<String>,
+    /// The topic that its present name would have, if it has another one, as after a rename.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub named_topic: Option<String>,
     /// Whether it flows, and whether it is right and complete.
     #[serde(flatten, serialize_with = "with_state")]
     pub standing: TableStanding,
@@ -163,6 +165,8 @@ impl SinkFacts {
         let reads: BTreeMap<_, _> = unfinished.map(|item| (item.name.as_str(), item)).collect();
         let changes: BTreeMap<_, _> = self.changes.iter().map(|change| (change.table.as_str(), change)).collect();
 
+        let named_topics: BTreeMap<_, _> = self.offsets.iter().filter_map(named_topic).collect();
+
         let mut problems = self.problems(&index);
         let mut tables = Vec::new();
         for (&table, copy) in &copies {
@@ -172,6 +176,7 @@ impl SinkFacts {
             let is_outdated = status.standing.is_out_of_date();
 
             tables.push(TableStatus {
+                named_topic: named_topics.get(table).map(|topic| (*topic).to_owned()),
                 verdict: verdicts.get(table).copied(),
                 equal_at_ms: proof.and_then(|proof| proof.equal_at_ms).filter(|_| !is_outdated),
                 is_compared: proof.is_some() || is_outdated,
@@ -206,7 +211,8 @@ impl SinkFacts {
     /// The tables that the source has stored, or is reading.
     fn copies(&self) -> BTreeMap<&str, TableCopy> {
         let stored = self.offsets.iter().filter_map(|(partition, history)| {
-            Some((partition.get(TABLE_KEY)?.as_str()?, TableCopy::from_offset(history.clone()?)))
+            let history = history.as_ref()?;
+            Some((TableRecord::name_and_topic(partition, history)?.0, TableCopy::from_offset(history.clone())))
         });
         let mut copies: BTreeMap<_, _> = stored.collect();
 
@@ -285,6 +291,12 @@ impl SinkFacts {
             ..TableStatus::default()
         }
     }
+}
+
+/// The name of the table with this offset and its [`TableStatus::named_topic`], without parsing its whole history.
+fn named_topic((partition, history): &(SourcePartition, Option<SourceOffset>)) -> Option<(&str, &str)> {
+    let history = history.as_ref()?;
+    Some((TableRecord::name_and_topic(partition, history)?.0, history.get("named_topic")?.as_str()?))
 }
 
 /// `None` until the source has stored the table.

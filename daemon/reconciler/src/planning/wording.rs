@@ -340,6 +340,11 @@ impl Wording<'_> {
                 let text = format!("{effect}table {table} is not resynchronized automatically: {reason}");
                 let mut note = Diagnostic::note(text).with_kind(NeedsUser::KIND).with_table(table);
                 note.remedies.extend(reason.remedy(table));
+
+                // A gap names only its topic, which a renamed table's name does not show.
+                if facts.record.named_topic.is_some() {
+                    note = note.with_topic(&facts.record.topic);
+                }
                 reports.push((log.name.clone(), note));
             }
         }

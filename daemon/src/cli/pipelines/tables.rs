@@ -65,6 +65,14 @@ pub(in crate::cli) fn status(lines: &[String], mut tables: Vec<TableStatus>, lis
     (tables.into_iter().map(|table| table.table).collect(), text)
 }
 
+/// A table's present name, with its topic if the name does not show that.
+fn name(table: &TableStatus) -> String {
+    match (&table.topic, &table.named_topic) {
+        (Some(topic), Some(_)) => format!("{} (topic {topic})", table.table),
+        _ => table.table.clone(),
+    }
+}
+
 fn rows(tables: &[TableStatus]) -> Table {
     let mut rows = Table::new(["TABLE", "STATE", "LAG", "AGE", "VERIFICATION", "LAST EQUAL", "DETAIL"]);
     for table in tables {
@@ -80,7 +88,7 @@ fn rows(tables: &[TableStatus]) -> Table {
         let detail = read.or_else(|| table.waits_for.map(|stage| format!("waits for {}", stage.name())));
         let cause = table.details.first().filter(|_| is_out_of_date);
         rows.row([
-            table.table.clone().into(),
+            name(table).into(),
             Cell::toned(standing.state_name(), tone),
             number(table.lag),
             age(table.age_ms).into(),
@@ -100,6 +108,17 @@ fn rows(tables: &[TableStatus]) -> Table {
 mod tests {
     use super::*;
     use levada_rest::v1::{Reason, TableStanding};
+
+    #[test]
+    fn only_a_table_that_has_kept_its_topic_is_shown_with_it() {
+        let topic = Some("shop.public.invoices".to_owned());
+        let usual = TableStatus { table: "public.invoices".to_owned(), topic, ..TableStatus::default() };
+        let named_topic = Some("shop.public.bills".to_owned());
+        let renamed = TableStatus { table: "public.bills".to_owned(), named_topic, ..usual.clone() };
+
+        assert_eq!(name(&usual), "public.invoices");
+        assert_eq!(name(&renamed), "public.bills (topic shop.public.invoices)");
+    }
 
     #[test]
     fn a_stop_names_its_sink_unless_all_sinks_have_it() {

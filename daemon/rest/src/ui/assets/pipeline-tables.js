@@ -34,10 +34,14 @@ function setLabel(cell, name) {
 function tableRow(name, { button, resync, hasTables, estimateOf }) {
   const [size, changes, lag, until, equal] = [h("td.num"), h("td.num"), h("td.num"), h("td.num"), h("td.num")];
   const shown = h("td.near"), verdict = h("td.near"), details = h("span.clip");
+  const topic = h("div.soft.small", { hidden: true });
   const action = button("link", "Resynchronize…", () => resync(name));
-  const element = h("tr", {}, h("td.name", {}, breakable(name)), shown, estimateOf && size, changes, lag,
+  const element = h("tr", {}, h("td.name", {}, breakable(name), topic), shown, estimateOf && size, changes, lag,
     hasTables && [until, verdict, equal], h("td.soft.remarks", {}, details), hasTables && h("td.admin", {}, action));
   return { element, update(now) {
+    // A renamed table keeps its topic, so its name no longer shows that.
+    topic.hidden = !now.named_topic;
+    say(topic, now.named_topic ? `Topic ${now.topic}` : "");
     setLabel(shown, stateOf(now));
     say(size, now.rows_read === null ? count(estimateOf?.(name)) : `${count(now.rows_read)} read`);
     say(changes, short(now.records_sent));
