@@ -14,7 +14,7 @@ use levada_connector_api::{
     block::{Cell, Cells},
     packed::Part,
 };
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 pub(crate) struct AutoConverter {
     registered: Arc<dyn Converter>,
@@ -89,6 +89,10 @@ impl Converter for AutoConverter {
 
     fn prepare_topics(&self, schemas: &[(&str, &Arc<Schema>)]) {
         self.writer(schemas.first().map(|(_, schema)| *schema)).prepare_topics(schemas);
+    }
+
+    fn forget_topics(&self, topics: &BTreeSet<String>) {
+        self.registered.forget_topics(topics);
     }
 
     fn row_encoder(&self, topic: &str, schema: &Arc<Schema>, part: &Part) -> Option<Box<dyn RowEncoder>> {

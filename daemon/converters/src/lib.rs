@@ -46,7 +46,7 @@ use levada_connector_api::{
     block::{Cell, Cells},
     packed::Part,
 };
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Converts keys or values. Shared by all tasks of a connector.
 pub trait Converter: Send + Sync {
@@ -68,6 +68,11 @@ pub trait Converter: Send + Sync {
     /// left for [`Converter::from_connect`] to report. The call may block if the converter [may wait](Converter::may_wait).
     fn prepare_topics(&self, schemas: &[(&str, &Arc<Schema>)]) {
         let _ = schemas;
+    }
+
+    /// Drops what it has cached for writing to these topics, whose subjects are about to be deleted.
+    fn forget_topics(&self, topics: &BTreeSet<String>) {
+        let _ = topics;
     }
 
     /// An encoder for the packed records of one template, whose key or value is the struct `part`. It writes the same

@@ -6,11 +6,13 @@
 
 pub mod applications;
 pub mod catalog;
+pub mod cleanup;
 pub mod control;
 pub mod facts;
 mod first_rows;
 pub mod health;
 pub mod history;
+pub mod kept_topics;
 pub mod metrics;
 pub mod monitor;
 pub mod pass;

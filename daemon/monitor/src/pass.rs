@@ -10,7 +10,9 @@
 //! The reconciler keeps a loop of its own (`repair/watch.rs`), because its steps follow responses and must not be cancelled.
 
 use crate::{
+    cleanup::Cleanup,
     history::{History, HistorySampler},
+    kept_topics,
     monitor::{
         HeldLog, Monitor, TrimmedLog, WorkerObservation,
         job::ScheduledJob,
@@ -48,6 +50,8 @@ pub struct Node {
     pub log: Option<Arc<dyn TrimmedLog>>,
     /// The retention of that log.
     pub held_log: Option<Arc<dyn HeldLog>>,
+    /// Deletes the topics of dropped tables.
+    pub cleanup: Cleanup,
     /// Gets a sample of each connector.
     pub history: Arc<History>,
 }
@@ -56,6 +60,7 @@ pub struct Node {
 pub fn start(monitor: &Arc<Monitor>, node: Option<Node>) {
     monitor.herder.spawn(serve_requests(Arc::clone(monitor)));
     pipeline_checks::serve_conflicts(monitor);
+    kept_topics::serve(monitor);
     if let Some(log) = node.as_ref().and_then(|node| node.held_log.clone()) {
         monitor.holds.attach(log);
     }
@@ -138,6 +143,7 @@ fn node_jobs(node: Node) -> Vec<ScheduledJob> {
             ScheduledJob::new(node.repairs.catalog_job()),
             ScheduledJob::new(node.repairs.applications_job()),
             ScheduledJob::new(VerificationSchedule::new(node.schemas)),
+            ScheduledJob::new(node.cleanup),
         ]);
     }
     jobs

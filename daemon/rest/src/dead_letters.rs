@@ -17,6 +17,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use levada_monitor::kept_topics::tables_by_topic;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
@@ -45,18 +46,20 @@ fn sharers(rest: &RestState, name: &str, queue: &str) -> BTreeSet<String> {
 }
 
 /// Determines from the connectors' declarations in which topics resending an old record would overwrite a newer one.
-fn key_order(rest: &RestState, sink: &str) -> KeyOrder {
+async fn key_order(rest: &RestState, sink: &str) -> KeyOrder {
     let view = rest.herder.view();
     let upsert_key = rest.monitor.profiles.upsert_key(sink);
-    let cdc_source = |name: String| {
-        Some(CdcSource { prefix: rest.monitor.profiles.cdc_prefix(&name)?, topics: view.topics(&name), name })
-    };
+    let own_sources = rest.monitor.profiles.known_sources(sink);
 
-    KeyOrder {
-        sink_overwrites: upsert_key.is_some(),
-        value_key: upsert_key.unwrap_or_default(),
-        cdc_sources: view.names().into_iter().filter_map(cdc_source).collect(),
+    let mut cdc_sources = Vec::new();
+    for name in view.names() {
+        let Some(prefix) = rest.monitor.profiles.cdc_prefix(&name) else { continue };
+        let tables =
+            if own_sources.contains(&name) { tables_by_topic(&rest.monitor, &name).await } else { Default::default() };
+        cdc_sources.push(CdcSource { prefix, topics: view.topics(&name), tables, name });
     }
+
+    KeyOrder { sink_overwrites: upsert_key.is_some(), value_key: upsert_key.unwrap_or_default(), cdc_sources }
 }
 
 /// `GET /v1/connectors/{connector}/dead-letters`.
@@ -114,7 +117,7 @@ pub(crate) async fn resend(
         rate: body.rate,
         topic: body.topic,
         include_superseded: body.include_superseded,
-        order: key_order(&rest, name),
+        order: key_order(&rest, name).await,
         old_values: rest.herder.view().status_records.old_values.all(),
     };
     let (status, dry_run) = if request.dry_run { (StatusCode::OK, true) } else { (StatusCode::ACCEPTED, false) };

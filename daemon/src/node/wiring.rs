@@ -22,6 +22,7 @@ use levada_connect::{
 use levada_env::Env;
 use levada_monitor::{
     catalog::Catalogs,
+    cleanup::Cleanup,
     control::Connectors,
     history::History,
     monitor::{Monitor, TrimmedLog},
@@ -168,6 +169,7 @@ impl Wiring<'_> {
             slot_kinds: plugins::databases(settings).sources.iter().filter_map(|database| database.slot()).collect(),
             log: log.for_trimming().map(|log| Arc::new(log) as Arc<dyn TrimmedLog>),
             held_log: log.for_holding(),
+            cleanup: Cleanup::new(worker.admin.clone(), worker.schemas.clone()),
             history: history.clone(),
         };
         pass::start(&monitor, Some(node));

@@ -191,6 +191,23 @@ impl SchemaRegistry {
         .await
     }
 
+    /// Soft-deletes the subjects of these topics. Their ids stay valid, so that dead letter records and other copies of the
+    /// topics' records can still be read. A subject that is read-only, or that another schema references, stays.
+    pub async fn delete_subjects_of(&self, topics: &[String]) -> Result<(), SchemasError> {
+        if !self.enabled {
+            return Ok(());
+        }
+
+        let names = topics.iter().flat_map(|topic| [format!("{topic}-key"), format!("{topic}-value")]);
+        let subjects: Vec<_> = names.filter_map(|name| Subject::parse(&name).ok()).collect();
+
+        self.change(|state| {
+            let changes = subjects.iter().filter_map(|subject| state.delete_subject(subject, false).ok());
+            Ok(Change { records: changes.flat_map(|change| change.records).collect(), response: () })
+        })
+        .await
+    }
+
     /// Commits a change that is quick to decide.
     pub async fn change<T>(
         &self,
@@ -354,6 +371,21 @@ mod tests {
         // The first registry sees what the other wrote.
         assert_eq!(schemas.read(|state| Ok(state.last_id("."))).await.unwrap(), 2);
         assert_eq!(schemas.read(|state| Ok(state.subjects(false).count())).await.unwrap(), 3);
+    }
+
+    #[tokio::test]
+    async fn the_schemas_of_a_deleted_topic_are_still_found_by_their_ids() {
+        let schemas = SchemaRegistry::new(MemoryBus::new(), 1);
+        let id = register(&schemas, "dropped-value", r#""int""#).await.unwrap().id;
+        register(&schemas, "dropped-too-value", r#""long""#).await.unwrap();
+
+        for _repetition in 0..2 {
+            schemas.delete_subjects_of(&["dropped".to_owned()]).await.unwrap();
+        }
+
+        let subjects = schemas.read(|state| Ok(state.subjects(false).map(str::to_owned).collect::<Vec<_>>()));
+        assert_eq!(subjects.await.unwrap(), ["dropped-too-value"]);
+        assert!(schemas.read(|state| state.by_id(id, None)).await.is_ok());
     }
 
     #[tokio::test]

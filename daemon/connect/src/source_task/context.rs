@@ -12,10 +12,12 @@ use levada_connector_api::{
     SignalTopic, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TaskState,
     extension::{Extension, Response, respond},
 };
+use levada_env::{Instant, time};
 use levada_table_format::{
-    calls::{Marking, ReadMarking},
+    calls::{Marking, MayKeepTopic, ReadMarking},
     records::keyed_rows::ReadResendNumber,
 };
+use levada_transforms::TopicPair;
 use parking_lot::Mutex;
 use std::{
     sync::{
@@ -24,6 +26,11 @@ use std::{
     },
     time::Duration,
 };
+
+/// How long a source's stream waits to learn whether a renamed table keeps its topic.
+const RENAME_TIMEOUT: Duration = Duration::from_secs(10);
+/// For how long after that timeout no table keeps its topic. Each table of a renamed schema would otherwise wait as long.
+const RENAME_PAUSE: Duration = Duration::from_secs(60);
 
 /// The context given to [`levada_connector_api::SourceTask::start`].
 pub(super) struct Context {
@@ -44,6 +51,8 @@ pub(super) struct Context {
     pub(super) record_limit: Option<RecordLimit>,
     /// Whether the task is a change log's, and its marks pass its transforms.
     pub(super) passes_marks: bool,
+    /// When the check of a rename has last timed out.
+    pub(super) rename_timed_out_at: Mutex<Option<Instant>>,
     pub(super) unresolved: Config,
     pub(super) diagnostics: Mutex<Diagnostics>,
 }
@@ -74,6 +83,28 @@ impl Context {
         } else {
             Marking::Announcements
         }
+    }
+
+    /// If that cannot be found out, the table leaves its topic. This costs a read, but takes no row to a wrong place.
+    fn may_keep_topic(&self, topics: TopicPair) -> Result<bool> {
+        let has_timed_out = self.rename_timed_out_at.lock().is_some_and(|at| at.elapsed() < RENAME_PAUSE);
+        if has_timed_out || self.marking() != Marking::Announcements {
+            return Ok(false);
+        }
+        let Some(claims) = self.shared.runtime.knowledge.topic_claims() else { return Ok(true) };
+
+        let connector = self.connector();
+        let check = async { time::timeout(RENAME_TIMEOUT, claims.may_keep_topic(connector, topics)).await };
+        let checked = self.shared.wait_or_stop(check).ok_or_else(ConnectorError::cancelled)?;
+
+        if checked.is_err() {
+            tracing::warn!(
+                connector,
+                "the ACLs or a config provider did not respond, so renamed tables get new topics"
+            );
+            *self.rename_timed_out_at.lock() = Some(Instant::now());
+        }
+        Ok(checked.unwrap_or(false))
     }
 
     /// Waits for a call to the offset store.
@@ -175,6 +206,9 @@ impl SourceTaskContext for Context {
     fn extension(&self, name: &str, request: &[u8]) -> Response {
         match name {
             ReadMarking::NAME => respond(request, |ReadMarking {}| Ok(self.marking())),
+            MayKeepTopic::NAME => {
+                respond(request, |MayKeepTopic { topic, named }| self.may_keep_topic(TopicPair { kept: topic, named }))
+            }
             ReadResendNumber::NAME => respond(request, |ReadResendNumber {}| {
                 let claims = self.shared.runtime.knowledge.row_claims();
                 Ok(claims.map_or(0, |claims| claims.resend_number(self.connector())))

@@ -27,7 +27,10 @@ use levada_connector_api::{Checkpoint, ConnectorError, RawHeader, Schema, Source
 use levada_converters::{ConvertError, Converter, raw_headers, serialized_bytes};
 use packed::{Converters, Templates};
 use staged::Prepared;
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 /// The outcome of sending a record.
 #[derive(Debug)]
@@ -77,6 +80,17 @@ impl RecordSender {
         if let Some(gate) = &self.gate {
             gate.note_checkpoints(checkpoints);
         }
+    }
+
+    /// Drops what the gate and the converters remember of these topics.
+    pub(super) fn forget_topics(&mut self, spec: &SourceTaskSpec, topics: &BTreeSet<String>) {
+        if let Some(gate) = &mut self.gate {
+            gate.forget_topics(topics);
+        }
+
+        spec.key_converter.forget_topics(topics);
+        spec.value_converter.forget_topics(topics);
+        self.templates = Templates::default();
     }
 
     /// Runs a poll's records through the stages of plugins, if the task has any. [`Self::send`] must then get each of

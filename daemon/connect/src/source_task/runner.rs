@@ -13,10 +13,10 @@ use super::{
     producer,
     record::{RecordSender, Sent},
     topic_gate::TopicGate,
-    upcoming::Upcoming,
+    upcoming::{Upcoming, topic_of},
 };
 use crate::{
-    store::DeltaEncoder,
+    store::{DeltaEncoder, TopicFence},
     submitted_records::SubmittedRecords,
     task::{
         Body, CommitTimer, Guarantee, MIN_OVERLAP, Next, Overlapped, SharedTaskState, StartError, TargetState,
@@ -46,6 +46,9 @@ const RELEASE_AT_IDLE_POLLS: [u32; 5] = [2, 5, 6, 7, 11];
 const POLLS_BEFORE_SUSPENSION: u32 = 2;
 /// A smaller batch means that the source has little more available, so polling ahead gains nothing.
 const MIN_RECORDS_TO_POLL_AHEAD: usize = 100;
+
+/// The interval at which a poll tries again while one of its topics is being deleted.
+const FENCE_POLL: Duration = Duration::from_millis(20);
 
 /// A batch, and the ends of transactions that the task has defined in it.
 type Batch = (PackedBatch, Vec<TransactionEnd>);
@@ -107,6 +110,7 @@ fn run(
             .then(AtomicBool::default),
         record_limit: super::record_limit::RecordLimit::of(&spec),
         passes_marks: spec.options.marker_path.is_some(),
+        rename_timed_out_at: parking_lot::Mutex::default(),
         unresolved: std::mem::take(&mut spec.options.unresolved),
         diagnostics: parking_lot::Mutex::default(),
     });
@@ -125,7 +129,16 @@ fn run(
     if outcomes.is_some() {
         producer.track_metadata();
     }
+
+    // Only the topics of a source that announces its tables are ever deleted.
+    let claims = spec.options.marker_path.as_ref().and_then(|_| shared.runtime.knowledge.topic_claims());
+    let fence = claims.map(|claims| claims.fence(&shared.id.connector));
+    if let Some(fence) = &fence {
+        fence.reset();
+    }
+
     let runner = Box::new(Runner {
+        fence,
         shared: Arc::clone(shared),
         timer: CommitTimer::new(spec.options.times, now),
         transaction,
@@ -170,6 +183,8 @@ struct Runner {
     is_due_after_suspension: bool,
     producer: Box<dyn BusProducer>,
     sender: RecordSender,
+    /// `None` unless the worker may delete its topics.
+    fence: Option<Arc<TopicFence>>,
     submitted: SubmittedRecords,
     deltas: DeltaEncoder,
     timer: CommitTimer,
@@ -244,6 +259,9 @@ impl Runner {
             if self.has_backlog() && !self.shared.owner.is_revoked() {
                 self.wait_for_backlog()?;
                 continue;
+            }
+            if !self.release_topics()? {
+                return Ok(None);
             }
             let Some((batch, ends)) = self.poll()? else {
                 self.commit_after_poll(PollPosition::Idle)?;
@@ -415,6 +433,13 @@ impl Runner {
     /// Passes a batch's records to the producer and its checkpoints to [`SubmittedRecords`], in their original order.
     /// Skipped records count as acknowledged.
     fn send(&mut self, mut batch: PackedBatch, ends: Vec<TransactionEnd>) -> Result<(), TaskFailure> {
+        while self.fence.as_ref().is_some_and(|fence| !fence.enter(batch.records.iter().map(topic_of))) {
+            if self.shared.wait_stop(FENCE_POLL) {
+                self.has_gap = true;
+                return Ok(());
+            }
+        }
+
         // A movable task may have been polled again, so the index of a record would be ambiguous.
         let may_reject = !self.is_movable && self.context.wants_acks.load(Ordering::Acquire);
         self.sender.note_checkpoints(&batch.checkpoints);

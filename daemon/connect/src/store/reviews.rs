@@ -5,7 +5,7 @@ use levada_bus::WriteRecord;
 use levada_status::MAX_RECORDED_TABLES;
 use levada_table_sync::Review;
 use parking_lot::RwLock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const PREFIX: &str = "levada-reviews-";
 
@@ -64,6 +64,28 @@ impl Reviews {
         let all = self.0.read();
         let value = serde_json::to_vec(&all.get(connector).into_iter().flatten().collect::<Vec<_>>()).ok();
         WriteRecord { partition: None, key: format!("{PREFIX}{connector}").into(), value: value.map(Into::into) }
+    }
+
+    /// The names under which any connector has reviews of a source's tables.
+    pub fn names(&self, source: &str) -> BTreeSet<String> {
+        let all = self.0.read();
+        let own = all.values().flat_map(BTreeMap::keys).filter(|(of, _)| of == source);
+        own.map(|(_, name)| name.clone()).collect()
+    }
+
+    /// Removes the reviews with these `names`, and returns the records with the remaining ones. It writes no tombstone, whose
+    /// replay would hide the remaining ones for a moment. So the removed ones can return until the topic is compacted.
+    pub fn remove_tables(&self, source: &str, names: &BTreeSet<String>) -> Vec<WriteRecord> {
+        let mut changed = Vec::new();
+        for (connector, known) in self.0.write().iter_mut() {
+            let count = known.len();
+            known.retain(|(of, name), _| of != source || !names.contains(name));
+
+            if known.len() < count {
+                changed.push(connector.clone());
+            }
+        }
+        changed.iter().map(|connector| self.add(connector, Vec::new())).collect()
     }
 
     /// Removes all reviews of a source's tables, and returns the records that store this.

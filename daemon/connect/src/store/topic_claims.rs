@@ -6,20 +6,29 @@ use super::{
     status_records::{ClaimState, TopicClaim, WaitingTable},
     status_state::StatusKey,
     status_store::StatusStore,
+    topic_fence::TopicFence,
 };
 use crate::profile_summary::ProfileSummary;
 use levada_bus::{BoxFuture, Result};
 use levada_connector_api::{Config, ConnectorKind, Diagnostic};
-use parking_lot::RwLock;
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicBool, Ordering},
+use levada_transforms::TopicPair;
+use parking_lot::{Mutex, RwLock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
+use tokio::sync::watch;
 
 /// Finds the profile of a connector with this name and stored configuration.
 type ProfileLookup = dyn Fn(&str, &Config) -> Option<ProfileSummary> + Send + Sync;
 
 type ConflictLookup = dyn Fn(TopicUse) -> BoxFuture<'static, Option<TopicConflict>> + Send + Sync;
+
+/// Decides whether a renamed table of the source with this name may keep its topic.
+type RenameCheck = dyn Fn(String, TopicPair) -> BoxFuture<'static, bool> + Send + Sync;
 
 /// A sink that is about to begin with a topic.
 #[derive(Debug)]
@@ -47,6 +56,9 @@ pub struct TopicClaims {
     configs: Arc<RwLock<ConfigState>>,
     profiles: OnceLock<Box<ProfileLookup>>,
     conflicts: OnceLock<Box<ConflictLookup>>,
+    rename_check: watch::Sender<Option<Arc<RenameCheck>>>,
+    /// By source. A fence outlives its task, whose successor may start during a deletion.
+    fences: Mutex<BTreeMap<String, Arc<TopicFence>>>,
     /// Held from a decision until it is stored.
     pub(crate) turn: tokio::sync::Mutex<()>,
     is_shared: AtomicBool,
@@ -59,6 +71,8 @@ impl TopicClaims {
             configs,
             profiles: OnceLock::new(),
             conflicts: OnceLock::new(),
+            rename_check: watch::Sender::new(None),
+            fences: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
             is_shared: AtomicBool::new(false),
         }
@@ -85,6 +99,29 @@ impl TopicClaims {
     /// Connects the monitor's pipeline checks.
     pub fn set_conflicts(&self, lookup: Box<ConflictLookup>) {
         self.conflicts.get_or_init(|| lookup);
+    }
+
+    /// Connects the monitor's check of renamed tables.
+    pub fn set_rename_check(&self, check: Arc<RenameCheck>) {
+        self.rename_check.send_replace(Some(check));
+    }
+
+    /// Whether a source's renamed table may keep its topic. A task can start before the monitor, and then waits for that.
+    pub(crate) async fn may_keep_topic(&self, source: &str, topics: TopicPair) -> bool {
+        let mut receiver = self.rename_check.subscribe();
+        let check = receiver.wait_for(Option::is_some).await.ok().and_then(|check| check.clone());
+
+        match check {
+            Some(check) => check(source.to_owned(), topics).await,
+            None => false,
+        }
+    }
+
+    /// What orders the records of a source on this worker with the deletion of its topics.
+    pub fn fence(&self, source: &str) -> Arc<TopicFence> {
+        let mut fences = self.fences.lock();
+        fences.retain(|name, fence| Arc::strong_count(fence) > 1 || name == source);
+        Arc::clone(fences.entry(source.to_owned()).or_default())
     }
 
     /// What keeps a sink from beginning with a topic. It may wait until the topic's connectors are profiled.
@@ -134,6 +171,37 @@ impl TopicClaims {
             .status_records
             .topic_claims
             .select(|claim| claim.source == source && claim.state != ClaimState::Writing)
+    }
+
+    /// The wanted claims to the topics that a source writes.
+    pub fn written(&self, source: &str, is_wanted: impl Fn(&TopicClaim) -> bool) -> Vec<TopicClaim> {
+        let claims = &self.statuses.status_records.topic_claims;
+        claims.select(|claim| claim.source == source && claim.state == ClaimState::Writing && is_wanted(claim))
+    }
+
+    /// The sources that have or want a topic, each with whether it is known to write all its records there. `is_source` takes
+    /// the name of a connector that has used the topic.
+    pub fn writers(&self, topic: &String, is_source: impl Fn(&str) -> bool) -> Vec<(String, bool)> {
+        let claims = self.to_topics(std::iter::once(topic)).into_iter();
+        let of_sources = claims.filter(|claim| claim.is_stored() || is_source(&claim.source));
+        of_sources.map(|claim| (claim.source, claim.state == ClaimState::Writing)).collect()
+    }
+
+    /// Removes what the status topic says about the use of these deleted topics.
+    pub async fn forget_topics(&self, topics: &BTreeSet<String>) -> Result<()> {
+        let status_records = &self.statuses.status_records;
+        let names = status_records.name_claims.matching(|claim| topics.contains(&claim.topic));
+        status_records
+            .store_all(&status_records.name_claims, names.into_keys().map(|key| (key, None)).collect())
+            .await?;
+
+        // A stored claim goes last, because it may be all that shows the topic to a repetition.
+        let claims = self.to_topics(topics.iter());
+        for claim in &claims {
+            self.statuses.remove(StatusKey::Topic { connector: claim.source.clone(), topic: claim.topic.clone() });
+        }
+        self.statuses.flush().await;
+        self.remove(&claims).await
     }
 
     /// Whether a source has a table for a topic, or has had one.

@@ -2,17 +2,23 @@
 
 use levada_bus::{
     BoxFuture, Bus, BusAdmin, BusConsumer, BusError, BusProducer, ConsumedRecord, ConsumerOptions, GroupDescription,
-    GroupPosition, GroupPositions, NewTopic, OwnerToken, PartitionRecords, ProducerOptions, TopicDescription,
+    GroupPosition, GroupPositions, NewTopic, OwnerToken, PartitionRecords, ProducerOptions, TopicAcl, TopicDescription,
     TopicReader, TopicRecord, WriteRecord,
 };
 use levada_connector_api::{Committed, TimestampType, TopicPartition};
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// Stores topics and group offsets. It does not support producers or consumers.
 #[derive(Default)]
 pub struct MemoryBus {
     topics: Arc<Mutex<BTreeMap<String, Topic>>>,
+    /// Each ACL with its prefix.
+    acls: Mutex<Vec<(String, TopicAcl)>>,
     groups: Mutex<BTreeMap<String, BTreeMap<TopicPartition, i64>>>,
     reject_writes: Mutex<bool>,
     lose_responses: Mutex<bool>,
@@ -28,6 +34,12 @@ struct Topic {
 }
 
 impl MemoryBus {
+    /// Adds an ACL for the topics with this prefix. It is only listed, and not enforced.
+    pub fn allow(&self, principal: &str, prefix: &str) {
+        let acl = TopicAcl { principal: principal.to_owned(), ..TopicAcl::default() };
+        self.acls.lock().push((prefix.to_owned(), acl));
+    }
+
     /// With no topics.
     pub fn new() -> Arc<Self> {
         Arc::default()
@@ -167,6 +179,12 @@ impl BusAdmin for MemoryBus {
 
     fn topic_ids<'a>(&'a self, _: &'a [String]) -> BoxFuture<'a, levada_bus::Result<Vec<(String, String)>>> {
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn topic_acls<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, levada_bus::Result<BTreeSet<TopicAcl>>> {
+        let acls = self.acls.lock();
+        let matching = acls.iter().filter(|(prefix, _)| topic.starts_with(prefix)).map(|(_, acl)| acl.clone());
+        Box::pin(std::future::ready(Ok(matching.collect())))
     }
 
     fn end_offsets(&self, _: &[TopicPartition]) -> BoxFuture<'_, levada_bus::Result<Vec<i64>>> {

@@ -59,6 +59,16 @@ impl<K: Ord, V> Cache<K, V> {
         of_topic.find(|entry| wanted(&entry.thing)).map(|entry| Arc::clone(&entry.thing))
     }
 
+    /// Removes all entries of these topics.
+    pub(super) fn remove_topics(&self, removed: &BTreeSet<String>) {
+        let mut entries = self.entries.lock();
+        entries.retain(|_, of_key| {
+            of_key.retain(|entry| !removed.contains(&*entry.topic));
+            !of_key.is_empty()
+        });
+        self.topics.lock().retain(|topic| !removed.contains(&**topic));
+    }
+
     /// Inserts an entry, which expires after `life` if given. A value that is already cached under another key keeps
     /// its deadline.
     pub(super) fn put(&self, key: K, topic: &str, thing: Arc<V>, kept: Option<Arc<Schema>>, life: Option<Duration>) {

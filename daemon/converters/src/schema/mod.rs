@@ -43,7 +43,7 @@ use levada_connector_api::{
 use levada_schema_registry::{Content, SchemaType};
 use options::{Choice, Options, Strategy};
 use rules::Direction;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// The serialization of values in one schema language.
 pub(crate) trait Format: Send + Sync + Sized + 'static {
@@ -365,6 +365,10 @@ impl<F: Format> Converter for SchemaConverter<F> {
         scratch.extend_from_slice(&writer.prefix);
         writer.value.write(value, scratch)?;
         Ok(Some(scratch))
+    }
+
+    fn forget_topics(&self, topics: &BTreeSet<String>) {
+        self.writers.remove_topics(topics);
     }
 
     fn prepare_topics(&self, schemas: &[(&str, &Arc<Schema>)]) {

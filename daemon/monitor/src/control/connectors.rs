@@ -3,6 +3,7 @@
 use super::{deleted, edited_rules::EditedRules, replication, table_collisions};
 use crate::{
     health,
+    kept_topics::reject_missed_topic,
     monitor::{Monitor, late_rules::LateRules, pipeline_checks},
     pipeline::{Conflict, End, Profile, imported_output, nested_warehouse, shared_output},
 };
@@ -99,6 +100,7 @@ impl Connectors {
         self.reject_collision(profile)?;
         self.reject_wrong_data(profile)?;
         table_collisions::reject(&self.monitor, profile, &self.replaced).await?;
+        Box::pin(reject_missed_topic(&self.monitor, profile)).await?;
         replication::reject_excess(self.herder(), validation, profile).await
     }
 

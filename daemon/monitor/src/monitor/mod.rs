@@ -51,6 +51,7 @@ pub(crate) mod jobs {
     };
 }
 
+pub(crate) use act::readers::Reader;
 pub use act::trimming::{DiskUsage, GroupProgress, TrimmedLog, demand_commit};
 pub use decide::applications::applications_of;
 pub(crate) use decide::applications::downstream_of;

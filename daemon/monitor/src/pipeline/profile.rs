@@ -310,6 +310,11 @@ impl Profile {
         self.summary.preset == Some(preset)
     }
 
+    /// Whether a transform may change the topic of a record.
+    pub(crate) fn may_route(&self) -> bool {
+        self.transforms.iter().any(|link| link.may_route)
+    }
+
     /// Whether this sink replaces rows by their key, after the transforms of `source` and its own.
     pub(crate) fn keeps_by_key(&self, source: Option<&Self>) -> bool {
         let (rows, mut links) =

@@ -36,19 +36,19 @@ impl End {
         self.warnings.iter().find(|warning| warning.kind == DiagnosticKind::NULLABLE_DEFAULT)
     }
 
-    fn may_route(&self) -> bool {
-        self.profile.transforms.iter().any(|link| link.may_route)
-    }
-
     /// The topics that a source is known to write.
     pub(super) fn written(&self) -> impl Iterator<Item = &String> {
         let declared = self.profile.declaration.topics.iter().chain(&self.table_topics);
-        self.topics.iter().flatten().chain(declared.filter(|_| !self.may_route()))
+        self.topics.iter().flatten().chain(declared.filter(|_| !self.profile.may_route()))
     }
 
     /// The prefixes of the other topics that a source may write.
     pub(super) fn prefixes(&self) -> &[String] {
-        if self.table_topics.is_empty() && !self.may_route() { &self.profile.declaration.topic_prefixes } else { &[] }
+        if self.table_topics.is_empty() && !self.profile.may_route() {
+            &self.profile.declaration.topic_prefixes
+        } else {
+            &[]
+        }
     }
 
     pub(super) fn observed(&self) -> &[String] {
@@ -57,7 +57,7 @@ impl End {
 
     /// What begins all topics of a source whose topics cannot be listed in advance.
     fn namespace(&self) -> Option<String> {
-        if self.may_route() {
+        if self.profile.may_route() {
             return Some(String::new());
         }
 
@@ -272,6 +272,12 @@ impl Topology {
         self.resolve(names.flatten())
     }
 
+    /// At least the sources that may write a topic which this sink selects.
+    pub(crate) fn candidate_sources(&self, sink: &Profile) -> Vec<&End> {
+        let beginning = sink.pattern.iter().map(|regex| literal_prefix(regex.pattern()));
+        self.candidate_writers(&sink.topics.iter().cloned().chain(beginning).collect::<Vec<_>>())
+    }
+
     /// At least the sinks that read one of these topics, or one with such a prefix.
     pub(crate) fn candidate_readers(&self, topics: &[String], prefixes: &[String]) -> Vec<&End> {
         let mut names = Vec::new();
@@ -329,9 +335,7 @@ impl Topology {
         found.extend(self.around_warehouse(end));
 
         if own.example_file.is_some() {
-            let beginning = own.pattern.iter().map(|regex| literal_prefix(regex.pattern()));
-            let beginnings: Vec<_> = own.topics.iter().cloned().chain(beginning).collect();
-            found.extend(self.candidate_writers(&beginnings));
+            found.extend(self.candidate_sources(own));
         }
         found
     }

@@ -5,6 +5,7 @@
 
 mod acls;
 mod assignment;
+mod cleanup;
 mod cluster;
 mod cluster_admin;
 mod dead_letters;

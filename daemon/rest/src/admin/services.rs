@@ -39,6 +39,7 @@ pub struct AdminServices {
     pub groups: Arc<GroupAdmin>,
     /// Dead letter queues.
     pub dead_letters: Arc<DeadLetterQueues>,
+    pub(super) cluster: Arc<ClusterAdmin>,
     pub(crate) resender: Arc<Resender>,
     pub(crate) topics: TopicAdmin,
     pub(crate) usage: TopicUsage,
@@ -65,6 +66,7 @@ impl AdminServices {
             topics: TopicAdmin::new(cluster.clone(), nodes.clone()),
             usage: TopicUsage::new(cluster.clone()),
             nodes,
+            cluster: cluster.clone(),
             acls: AclAdmin::new(cluster.clone()),
             counter: RecordCounter::new(cluster.clone()),
             reader: RecordReader::new(cluster.clone(), internal.clone(), schemas, transports),

@@ -162,22 +162,41 @@ fn announcement(
     key: SchemaAndValue,
     begins: bool,
 ) -> Option<SinkRecord> {
-    let ModelRow { mut record, announced, is_routed } = {
-        let _call = shared.calling("transform");
-        let converters = [&*spec.key_converter, &*spec.value_converter];
-        model_event::convert(converters, &mut spec.transforms, blank.clone(), announced, key)?
-    };
+    // The sink names the table by that topic, as it would name any other one that it reads.
+    let named = announced.description.named_topic.as_deref().and_then(|named| {
+        let blank = SinkRecord { topic: named.into(), ..blank.clone() };
+        Some(model(shared, spec, blank, announced.clone(), key.clone())?.record.topic)
+    });
 
-    if !is_routed {
-        let SinkRecord { topic, original_topic, .. } = routed(shared, spec, blank);
-        record = SinkRecord { topic, original_topic, ..record };
-    }
+    let ModelRow { record, mut announced, .. } = model(shared, spec, blank, announced, key)?;
+    announced.description.named_topic = named.filter(|named| *named != record.topic).map(|named| named.to_string());
 
     let mut headers = vec![announced.header()];
     if begins {
         headers.extend(RefillMark::Begin.headers().iter().cloned());
     }
     Some(SinkRecord { value_schema: None, value: Value::Null, headers: headers.into(), ..record })
+}
+
+/// What the sink would get of an event in the topic of `blank`, with the topic after all its transforms.
+fn model(
+    shared: &SharedTaskState,
+    spec: &mut SinkTaskSpec,
+    blank: SinkRecord,
+    announced: TableAnnouncement,
+    key: SchemaAndValue,
+) -> Option<ModelRow> {
+    let mut row = {
+        let _call = shared.calling("transform");
+        let converters = [&*spec.key_converter, &*spec.value_converter];
+        model_event::convert(converters, &mut spec.transforms, blank.clone(), announced, key)?
+    };
+
+    if !row.is_routed {
+        let SinkRecord { topic, original_topic, .. } = routed(shared, spec, blank);
+        row.record = SinkRecord { topic, original_topic, ..row.record };
+    }
+    Some(row)
 }
 
 /// Lets the transforms choose the topic of a record without a value.

@@ -55,11 +55,13 @@ fn prepare_marker(spec: &mut SourceTaskSpec, gate: Option<&TopicGate>, marker: &
         && let Some(own) = path.follow(&mut spec.transforms, &marker.topic)
     {
         let description = &mut announcement.description;
-        let successor = description.successor.as_deref().and_then(|origin| {
+        let mut follow = |origin: &str| {
             let topic = path.follow(&mut spec.transforms, origin)?.topic;
             let is_free = gate.is_none_or(|gate| gate.is_sole_origin(origin, &topic));
-            Some(Successor { topic: topic.to_string(), is_free })
-        });
+            Some(OtherTopic { topic: topic.to_string(), is_free })
+        };
+        let successor = description.successor.as_deref().and_then(&mut follow);
+        let named = description.named_topic.as_deref().and_then(follow);
 
         // The gate gives a topic to one table of this source. It keeps other sources out only if one of them truncates.
         let is_exclusive = spec.options.writer.as_ref().is_some_and(|writer| writer.excludes(writer));
@@ -68,6 +70,7 @@ fn prepare_marker(spec: &mut SourceTaskSpec, gate: Option<&TopicGate>, marker: &
             return Frame::Obsolete;
         }
 
+        description.named_topic = named_topic(&own, named, may_be_shared);
         is_gone = description.is_gone;
         let adapted = announcement.header();
         for header in marker.headers.to_mut().iter_mut().filter(|header| header.key == adapted.key) {
@@ -78,8 +81,8 @@ fn prepare_marker(spec: &mut SourceTaskSpec, gate: Option<&TopicGate>, marker: &
     Frame::Marker { is_gone }
 }
 
-/// Where the rows of a renamed table go now.
-struct Successor {
+/// A topic that a description names: where the rows of a renamed table go now, or would go under its present name.
+struct OtherTopic {
     /// After the transforms.
     topic: String,
     /// Whether no other table has that topic.
@@ -88,9 +91,9 @@ struct Successor {
 
 /// Makes a description true of the topic that it reaches. Returns `false` if it must not be written at all.
 ///
-/// A sink drops the former fields, and empties a gone table that has a successor. That must hit neither the values of
-/// another table, nor rows that reach no other topic (invariant 15).
-fn adapt(description: &mut Description, own: &Destination, successor: Option<Successor>, may_be_shared: bool) -> bool {
+/// A sink drops the former fields, and lets the views of a gone table with a successor fail. That must hit neither the values
+/// of another table, nor rows that reach no other topic (invariant 15).
+fn adapt(description: &mut Description, own: &Destination, successor: Option<OtherTopic>, may_be_shared: bool) -> bool {
     let keeps_topic = successor.as_ref().is_some_and(|successor| successor.topic == *own.topic);
     if description.is_gone && (keeps_topic || may_be_shared) {
         return false;
@@ -102,6 +105,15 @@ fn adapt(description: &mut Description, own: &Destination, successor: Option<Suc
         description.former_fields.clear();
     }
     true
+}
+
+/// The topic of a table's present name after the transforms. A sink names the table by it, so it must be no other table's, and
+/// the table must have its own topic to itself.
+fn named_topic(own: &Destination, named: Option<OtherTopic>, may_be_shared: bool) -> Option<String> {
+    if may_be_shared {
+        return None;
+    }
+    named.filter(|named| named.is_free && named.topic != *own.topic).map(|named| named.topic)
 }
 
 /// A sink's worker reads the headers of a marker without a converter, as text or as JSON. Another converter than JSON's
@@ -151,7 +163,7 @@ mod tests {
     fn a_gone_table_has_a_successor_only_if_its_rows_reach_another_topic() {
         let adapted = |successor: Option<(&str, bool)>, may_be_shared| {
             let mut gone = Description { is_gone: true, successor: Some("new".to_owned()), ..Description::default() };
-            let successor = successor.map(|(topic, is_free)| Successor { topic: topic.to_owned(), is_free });
+            let successor = successor.map(|(topic, is_free)| OtherTopic { topic: topic.to_owned(), is_free });
             adapt(&mut gone, &reaching(FieldChange::None), successor, may_be_shared).then_some(gone.successor)
         };
 
@@ -160,6 +172,19 @@ mod tests {
         assert_eq!(adapted(None, false), Some(None), "a filter drops it");
         assert_eq!(adapted(Some(("routed", true)), false), None, "the topic still has a table");
         assert_eq!(adapted(Some(("other", true)), true), None, "another source may feed the topic");
+    }
+
+    #[test]
+    fn a_table_has_a_named_topic_only_if_that_is_another_one_and_free() {
+        let named = |topic: &str, is_free, may_be_shared| {
+            let other = OtherTopic { topic: topic.to_owned(), is_free };
+            named_topic(&reaching(FieldChange::None), Some(other), may_be_shared)
+        };
+
+        assert_eq!(named("other", true, false).as_deref(), Some("other"));
+        assert_eq!(named("routed", true, false), None);
+        assert_eq!(named("other", false, false), None);
+        assert_eq!(named("other", true, true), None);
     }
 
     #[test]

@@ -283,15 +283,37 @@ impl Runner {
     /// Reacquires the transactional id after a long idle time, because the broker expires an unused id and then rejects
     /// its producer. Returns false if the task is asked to stop first.
     pub(super) fn renew_transactional_id(&mut self) -> Result<bool, TaskFailure> {
-        let Some(transaction) = &mut self.transaction else { return Ok(true) };
-        let is_empty = transaction.opened.is_none() && !self.submitted.has_committable();
-        if !is_empty || transaction.since.elapsed() < self.spec.options.times.transactional_id_expiration / 2 {
+        let Some(transaction) = &self.transaction else { return Ok(true) };
+        let is_due = transaction.since.elapsed() >= self.spec.options.times.transactional_id_expiration / 2;
+        if is_due && self.is_between_commits() { self.replace_producer() } else { Ok(true) }
+    }
+
+    /// Forgets the topics that the worker is about to delete, so that a table which returns creates its topic and registers
+    /// its schemas again. Returns false if the task is asked to stop first.
+    pub(super) fn release_topics(&mut self) -> Result<bool, TaskFailure> {
+        let is_requested = self.fence.as_ref().is_some_and(|fence| fence.has_release_request());
+        if !is_requested || !self.is_idle() || !self.is_between_commits() {
             return Ok(true);
         }
+        if !self.replace_producer()? {
+            return Ok(false);
+        }
+
+        let topics = self.fence.as_ref().map(|fence| fence.release()).unwrap_or_default();
+        self.sender.forget_topics(&self.spec, &topics);
+        Ok(true)
+    }
+
+    fn is_between_commits(&self) -> bool {
+        let is_open = self.transaction.as_ref().is_some_and(|transaction| transaction.opened.is_some());
+        !is_open && !self.submitted.has_committable()
+    }
+
+    fn replace_producer(&mut self) -> Result<bool, TaskFailure> {
         let Some(renewed) = producer::open(&self.shared, &self.spec)? else { return Ok(false) };
         // The new producer numbers its records from 0.
         (self.producer, self.submitted) = (renewed, SubmittedRecords::default());
-        transaction.since = Instant::now();
+        self.transaction.iter_mut().for_each(|transaction| transaction.since = Instant::now());
         self.cuts.iter_mut().for_each(|cuts| cuts.has_topic = false);
         if self.outcomes.is_some() {
             self.producer.track_metadata();

@@ -71,6 +71,12 @@ impl TopicGate {
         claim.is_none_or(|claim| claim.origins.iter().all(|other| other == origin))
     }
 
+    /// Makes the next record for each of these topics claim it again.
+    pub(in crate::source_task) fn forget_topics(&mut self, topics: &BTreeSet<String>) {
+        self.routes.retain(|(_, topic), _| !topics.contains(&**topic));
+        self.last = None;
+    }
+
     /// Notes the tables that a poll lists, so that a renamed one does not wait for its former name.
     pub(in crate::source_task) fn note_checkpoints(&self, checkpoints: &[Checkpoint]) {
         let Requests { writer, recent_tables, table_topics, .. } = &*self.requests;

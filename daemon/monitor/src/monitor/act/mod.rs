@@ -3,7 +3,7 @@
 //! [`crate::repair`].
 
 pub(super) mod holding;
-mod readers;
+pub(super) mod readers;
 pub(super) mod retirement;
 pub(super) mod rotation;
 pub(super) mod trimming;

@@ -6,20 +6,20 @@ use levada_connect::{config_provider::partial::of_consumer, sink_task::SinkTaskO
 use levada_table_sync::consistency::config::cut_topic_of_sink;
 
 /// A configured sink.
-pub(super) struct Reader {
-    pub(super) name: String,
-    pub(super) group: String,
+pub(crate) struct Reader {
+    pub(crate) name: String,
+    pub(crate) group: String,
     /// Whether it names its own bootstrap servers.
-    pub(super) has_own_cluster: bool,
+    pub(crate) has_own_cluster: bool,
     /// The topic of its source's cuts, which its subscription does not name.
-    pub(super) cut_topic: Option<String>,
+    pub(crate) cut_topic: Option<String>,
     /// `None` if its configuration is invalid, or cannot be resolved now.
-    pub(super) consumer: Option<ConsumerOptions>,
+    pub(crate) consumer: Option<ConsumerOptions>,
 }
 
 impl Reader {
     /// All sinks of this group of workers.
-    pub(super) async fn all(monitor: &Monitor) -> Vec<Self> {
+    pub(crate) async fn all(monitor: &Monitor) -> Vec<Self> {
         let view = monitor.view();
         let mut readers = Vec::new();
 
@@ -47,7 +47,7 @@ impl Reader {
     }
 
     /// Whether it may read a topic. A sink whose subscription is unknown may read any.
-    pub(super) fn may_read(&self, topic: &str) -> bool {
+    pub(crate) fn may_read(&self, topic: &str) -> bool {
         self.cut_topic.as_deref() == Some(topic)
             || self.consumer.as_ref().is_none_or(|consumer| consumer.selects(topic))
     }

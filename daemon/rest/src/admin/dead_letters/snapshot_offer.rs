@@ -42,9 +42,9 @@ impl SnapshotOffers {
         let named = &key_index::payload(&value)["source"];
         let named =
             named["schema"].as_str().zip(named["table"].as_str()).map(|(schema, table)| format!("{schema}.{table}"));
-        // A flattened event no longer names its table, so derive the table from the topic name.
+        // The table may have been renamed since the event. Without the source's record, only the event or its topic names it.
         let by_topic = || Some(topic.strip_prefix(&source.prefix)?.strip_prefix('.')?.to_owned());
-        let Some(table) = named.or_else(by_topic) else { return };
+        let Some(table) = source.tables.get(&topic).cloned().or(named).or_else(by_topic) else { return };
         let key = format.json(&topic, letter.key.as_ref()).unwrap_or_default();
         let plain = match letter.key.as_ref().and_then(|key| format.schema(&topic, key)) {
             Some(schema) => schema

@@ -31,6 +31,8 @@ pub(crate) struct CdcSource {
     pub prefix: String,
     /// The topics that it has written.
     pub topics: Vec<String>,
+    /// The present names of its tables by their topics, if the sink reads any of those.
+    pub tables: BTreeMap<String, String>,
 }
 
 impl KeyOrder {
