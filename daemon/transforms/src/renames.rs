@@ -217,7 +217,7 @@ impl RenameComparison {
 
         let expression_key = match name {
             "RegexRouter" | "ByLogicalTableRouter" | "TimestampRouter" => {
-                return run(class, own, topics).ok_or(("type", Matched::Unknown));
+                return run(class, own, topics).map_err(|matched| ("type", matched));
             }
             "Filter" if class.name.starts_with("org.apache.") => return Ok(None),
             "Filter" if class.name.starts_with("io.confluent.") => "filter.condition",
@@ -234,7 +234,7 @@ impl RenameComparison {
             let is_alike = |routed: &TopicPair| {
                 routed.kept == routed.named || routed.kept.replace(&topics.kept, &topics.named) == routed.named
             };
-            let routed = run(class, own, topics).filter(|routed| routed.as_ref().is_none_or(is_alike));
+            let routed = run(class, own, topics).ok().filter(|routed| routed.as_ref().is_none_or(is_alike));
             return routed.ok_or((expression_key, Matched::Unknown));
         }
 
@@ -284,15 +284,17 @@ fn probe(topic: &str) -> SourceRecord {
     record
 }
 
-/// Runs a class on both topics. The inner `None` means that it drops both, and the outer one that it fails or drops one.
-fn run(class: &Class, own: &Config, topics: &TopicPair) -> Option<Option<TopicPair>> {
-    let mut transform = class.source(own).ok()?;
-    let mut route = |topic: &str| Some(transform.apply(probe(topic)).ok()?.map(|record| record.topic.to_string()));
+/// Runs a class on both topics. `None` if it drops both.
+fn run(class: &Class, own: &Config, topics: &TopicPair) -> Result<Option<TopicPair>, Matched> {
+    let mut transform = class.source(own).map_err(|_| Matched::Unknown)?;
+    let [kept, named] = [&topics.kept, &topics.named].map(|topic| transform.apply(probe(topic)));
 
-    match (route(&topics.kept)?, route(&topics.named)?) {
-        (Some(kept), Some(named)) => Some(Some(TopicPair { kept, named })),
-        (None, None) => Some(None),
-        _ => None,
+    match (kept, named) {
+        (Ok(Some(kept)), Ok(Some(named))) => {
+            Ok(Some(TopicPair { kept: kept.topic.to_string(), named: named.topic.to_string() }))
+        }
+        (Ok(None), Ok(None)) => Ok(None),
+        _ => Err(Matched::Unknown),
     }
 }
 

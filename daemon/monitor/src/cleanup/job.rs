@@ -126,7 +126,8 @@ impl Cleanup {
 
         let mut ended = source.ended_topics(&cached);
         skip_topics_with_records(source, &mut ended);
-        let due: Topics = self.due(source, ended).await?.into_iter().take(MAX_TOPICS).collect();
+        self.retain_due(source, &mut ended).await?;
+        let due: Topics = ended.into_iter().take(MAX_TOPICS).collect();
         if due.is_empty() {
             return Ok(Outcome::Idle);
         }
@@ -150,26 +151,26 @@ impl Cleanup {
         let ended = source.ended_topics(&records);
         due.retain(|topic, origins| ended.get(topic) == Some(origins));
 
-        let due = self.due(source, due).await?;
+        let existing = self.retain_due(source, &mut due).await?;
         if due.is_empty() || !is_steady(monitor, &source.profile) {
             return Ok(if is_busy { Outcome::Busy } else { Outcome::Idle });
         }
 
-        self.delete(source, due).await?;
+        self.delete(source, due, &existing).await?;
         drop(closed);
         Ok(Outcome::Busy)
     }
 
-    /// Those of the `ended` topics that nobody needs.
-    async fn due(&self, source: &Source<'_>, mut ended: Topics) -> Result<Topics, Failure> {
+    /// Keeps those of the `ended` topics that nobody needs, and returns the ones among them that still exist.
+    async fn retain_due(&self, source: &Source<'_>, ended: &mut Topics) -> Result<Vec<String>, Failure> {
         if ended.is_empty() {
-            return Ok(ended);
+            return Ok(Vec::new());
         }
 
-        let ranges = self.log.ranges(&Vec::from_iter(ended.keys().cloned())).await?;
+        let ranges = self.log.ranges(&ended.keys().cloned().collect::<Vec<_>>()).await?;
         ended.retain(|topic, _| ranges.get(topic).is_none_or(|own| own.values().all(|range| range.is_empty())));
         if ended.is_empty() {
-            return Ok(ended);
+            return Ok(Vec::new());
         }
 
         // The sinks are read last, so that one which is created meanwhile counts.
@@ -190,20 +191,19 @@ impl Cleanup {
             };
             usage.obstacle().is_none()
         });
-        Ok(ended)
+        Ok(ranges.into_keys().filter(|topic| ended.contains_key(topic)).collect())
     }
 
-    async fn delete(&self, source: &Source<'_>, mut due: Topics) -> Result<(), Failure> {
+    async fn delete(&self, source: &Source<'_>, mut due: Topics, existing: &[String]) -> Result<(), Failure> {
         let view = source.monitor.view();
 
-        let deleted = self.log.delete_topics(&Vec::from_iter(due.keys().cloned())).await?;
-        due.retain(|topic, _| deleted.contains(topic));
-        tracing::info!(
-            connector = source.name,
-            topics = deleted.join(","),
-            "deleted the empty topics of dropped tables"
-        );
+        if !existing.is_empty() {
+            let gone = self.log.delete_topics(existing).await?;
+            tracing::info!(connector = source.name, topics = gone.join(","), "deleted empty topics of dropped tables");
+            due.retain(|topic, _| gone.contains(topic) || !existing.contains(topic));
+        }
 
+        let deleted: Vec<_> = due.keys().cloned().collect();
         self.schemas.delete_subjects_of(&deleted).await?;
         for metrics in view.running_tasks().iter().filter_map(|(_, task)| task.metrics()) {
             metrics.forget_topics(&deleted);

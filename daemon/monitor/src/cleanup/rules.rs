@@ -149,7 +149,7 @@ mod tests {
 
         let ended = |route: fn(&str) -> String| {
             let unrecorded = [claim("work", "work"), claim("rerouted", "kept")].into();
-            Vec::from_iter(ended_topics(&records, |record| record.topic != "held", unrecorded, route).into_keys())
+            ended_topics(&records, |record| record.topic != "held", unrecorded, route).into_keys().collect::<Vec<_>>()
         };
 
         assert_eq!(ended(str::to_owned), ["dropped", "work"]);

@@ -58,7 +58,8 @@ pub(crate) async fn reject_missed_topic(monitor: &Monitor, saved: &Arc<Profile>)
 /// The sources of change logs whose tables the saved connector may write or read.
 fn sources(monitor: &Monitor, saved: &Arc<Profile>) -> Vec<Arc<Profile>> {
     let mut sources = match saved.kind {
-        ConnectorKind::Source => vec![Arc::clone(saved)],
+        ConnectorKind::Source if saved.stored.contains_key("transforms") => vec![Arc::clone(saved)],
+        ConnectorKind::Source => Vec::new(),
         ConnectorKind::Sink => {
             monitor.profiles.topology().candidate_sources(saved).iter().map(|end| Arc::clone(&end.profile)).collect()
         }
