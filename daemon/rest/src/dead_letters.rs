@@ -19,7 +19,7 @@ use axum::{
 };
 use levada_monitor::kept_topics::tables_by_topic;
 use serde_json::{Map, Value};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
@@ -55,7 +55,7 @@ async fn key_order(rest: &RestState, sink: &str) -> KeyOrder {
     for name in view.names() {
         let Some(prefix) = rest.monitor.profiles.cdc_prefix(&name) else { continue };
         let tables =
-            if own_sources.contains(&name) { tables_by_topic(&rest.monitor, &name).await } else { Default::default() };
+            if own_sources.contains(&name) { tables_by_topic(&rest.monitor, &name).await } else { BTreeMap::new() };
         cdc_sources.push(CdcSource { prefix, topics: view.topics(&name), tables, name });
     }
 
