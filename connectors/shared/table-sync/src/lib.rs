@@ -40,7 +40,6 @@ pub use change::{
     LogRepair, StreamEvent, Unlogged,
     announcement_request::AnnouncementRequest,
     doubts::Doubts,
-    earlier_files::EarlierFiles,
     repair_end::RepairEnd,
     restore_suspicion::{RestoreSuspicion, SuspicionKind},
 };

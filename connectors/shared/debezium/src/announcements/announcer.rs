@@ -642,5 +642,5 @@ fn is_announced(announcement: &TableAnnouncement, state: &Announced) -> bool {
 /// Notes that the changes up to a revision are repaired. A possible archive may then lose the former names of its columns.
 fn note_repair(history: &History, revision: Revision, state: &mut Announced) {
     state.repaired_until = state.repaired_until.max(revision);
-    state.is_partial |= !history.earlier.names.is_empty();
+    state.is_partial |= !history.renames.is_empty();
 }

@@ -10,15 +10,12 @@ use crate::{
 };
 use levada_table_format::is_default;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
-
-/// The earlier names of one column (invariant 9).
-const MAX_NAMES: usize = 32;
+use std::collections::BTreeMap;
 
 /// How earlier files store the columns, by the columns' present names. It is a stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct EarlierFiles {
+pub(crate) struct EarlierFiles {
     /// The names under which archived rows may have a column's values.
     #[serde(skip_serializing_if = "is_default")]
     pub names: BTreeMap<String, Vec<String>>,
@@ -46,56 +43,6 @@ impl EarlierFiles {
                 self.conversions.insert(column.name.clone(), conversion);
             }
         }
-    }
-
-    /// Follows the types through a migration. A user may dismiss the truncation of a table that `has_archive`.
-    pub(crate) fn follow_types(&mut self, before: &Table, after: &Table, has_archive: bool, types: TypeRules) {
-        let conversion = |new: &Column| {
-            let old = before.column_named(&new.name)?;
-            let stays_mixed = has_archive && !types.is_readable_as(old.kind(), new.kind());
-            if !stays_mixed && !self.conversions.contains_key(&new.name) {
-                return None;
-            }
-            Some((new.name.clone(), (types.conversion)(new.kind())?))
-        };
-        self.conversions = after.columns.iter().filter_map(conversion).collect();
-    }
-
-    /// Follows the names through a migration. `former` has those from before it. Returns a notice for each column whose
-    /// archived values no query can find.
-    pub(crate) fn follow_names(
-        &mut self,
-        before: &Table,
-        after: &Table,
-        former: &BTreeSet<String>,
-        types: TypeRules,
-    ) -> Vec<Change> {
-        let mut known = std::mem::take(&mut self.names);
-        let mut notices = Vec::new();
-
-        for new in &after.columns {
-            let old = if before.id == after.id { before.column(new.number) } else { before.column_named(&new.name) };
-            let mut names = old.and_then(|old| known.remove(&old.name)).unwrap_or_default();
-            names.extend(old.map(|old| old.name.clone()));
-
-            let was_used = before.has_column_named(&new.name) || former.contains(&new.name);
-            let has_foreign_values = was_used && !names.contains(&new.name);
-
-            // Readers ignore the case of names.
-            names.retain(|name| !name.eq_ignore_ascii_case(&new.name));
-            let is_taken = |name: &String| after.columns.iter().any(|other| other.name.eq_ignore_ascii_case(name));
-            let is_alike = old.is_some_and(|old| {
-                types.is_readable_as(old.kind(), new.kind()) && before.mask_of(old) == after.mask_of(new)
-            });
-            let are_usable = is_alike && names.len() <= MAX_NAMES && !names.iter().any(is_taken);
-
-            if has_foreign_values || !(names.is_empty() || are_usable) {
-                notices.push(misplaced_values(new));
-            } else if !names.is_empty() {
-                self.names.insert(new.name.clone(), names);
-            }
-        }
-        notices
     }
 }
 

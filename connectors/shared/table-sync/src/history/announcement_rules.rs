@@ -141,7 +141,7 @@ pub fn former_columns(history: &History, outline: &Outline, repaired_until: Revi
     // The first partition may be archived before its rows are sent under a column's new name.
     let awaits_rows =
         unrepaired(history, repaired_until).any(|change| matches!(change.subject, ChangeSubject::RenamedColumn(_)));
-    if history.has_archive || (awaits_rows && !history.earlier.names.is_empty()) {
+    if history.has_archive || awaits_rows {
         return Vec::new();
     }
 

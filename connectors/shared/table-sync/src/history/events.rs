@@ -2,7 +2,7 @@
 
 use super::{History, MAX_CHANGES};
 use crate::{
-    change::{Certainty::Likely, Change, ChangeSubject, earlier_files::unfollowed_renames},
+    change::{Certainty::Likely, Change, ChangeSubject, diff::is_redefined, earlier_files::unfollowed_renames},
     row_filter::Refiltering,
     table::{
         identity::{Column, Table},
@@ -13,18 +13,6 @@ use crate::{
 impl History {
     pub(super) fn has_unchecked_rename(&self) -> bool {
         !self.former_topics.is_empty() && !self.written.follows_renames
-    }
-
-    /// Whether it has recorded a change of this column's type that has caused no truncation.
-    pub fn is_retyped_in_place(&self, column: &str) -> bool {
-        let subject = ChangeSubject::RetypedColumn(column.to_string());
-        self.changes.iter().any(|change| change.subject == subject && change.certainty < Likely)
-    }
-
-    /// Notes that a query must skip the files before the last truncation.
-    pub(super) fn redefine(&mut self, keeps_key: bool) {
-        self.is_only_retyped = keeps_key && (self.is_only_retyped || !self.is_redefined);
-        self.is_redefined = true;
     }
 
     /// Whether the earlier events of this name may have rows that the filter of `table` rejects. That of a table that was gone
@@ -111,50 +99,46 @@ impl History {
         // Readers unite the old rows of a table without a key as a whole, including its former columns.
         let has_other_rows = table.row_key().is_empty() && !mismatch.lost_columns.is_empty();
         if mismatch.has_other_key || mismatch.retyped.is_some() || has_other_rows {
-            self.redefine(!mismatch.has_other_key);
+            self.unannounced.redefine(!mismatch.has_other_key);
         }
         self.former.extend(mismatch.lost_columns);
         changes
     }
 
-    /// Follows a migration to `table`. Returns the notices about archived values that a query cannot find.
-    pub(super) fn follow_earlier_files(
-        &mut self,
-        table: &Table,
-        archives: bool,
-        types: TypeRules,
-        now_ms: i64,
-    ) -> Vec<Change> {
+    /// Takes the first scan after a release up to 0.3.0. Returns the notices about archived values that a query cannot find.
+    pub(super) fn upgrade_earlier_files(&mut self, table: &Table, types: TypeRules) -> Vec<Change> {
+        let Some(before) = self.identity.as_ref().filter(|before| before.log.is_none() && table.log.is_some()) else {
+            return Vec::new();
+        };
+
+        self.unannounced.files.upgrade(before, &self.changes, self.changes.len() >= MAX_CHANGES, types);
+        if self.has_archive { unfollowed_renames(before, &self.changes) } else { Vec::new() }
+    }
+
+    /// Takes a migration to `table` that no announcement describes. Only this tells a query where the table's past begins.
+    pub(super) fn note_unannounced(&mut self, table: &Table, types: TypeRules, now_ms: i64) {
         if self.is_superseded_by(table) || self.is_narrowed_in(table) {
-            self.earlier.superseded_ms = Some(now_ms);
+            self.unannounced.files.superseded_ms = Some(now_ms);
         }
         if self.has_reused_name_in(table) {
-            self.earlier.name_reused_ms = Some(now_ms);
+            self.unannounced.files.name_reused_ms = Some(now_ms);
         }
 
-        let Some(before) = &self.identity else { return Vec::new() };
-        let mut notices = Vec::new();
-
-        if before.log.is_none() && table.log.is_some() {
-            self.earlier.upgrade(before, &self.changes, self.changes.len() >= MAX_CHANGES, types);
-            notices = unfollowed_renames(before, &self.changes);
+        // The columns of a dropped table with this name are forgotten.
+        let redefined = self.identity.as_ref().filter(|before| is_redefined(before, table, &self.former, types));
+        if redefined.is_some() || self.is_gone {
+            self.unannounced.redefine(redefined.is_some_and(|before| before.keeps_key_in(table)));
         }
-        self.earlier.follow_types(before, table, self.has_archive, types);
 
-        // The first partition may be dropped before its rows are sent under a new name.
-        if archives {
-            notices.extend(self.earlier.follow_names(before, table, &self.former, types));
-        }
-        if self.has_archive { notices } else { Vec::new() }
+        let kind = |table: &Table, name: &str| table.column_named(name).map(Column::kind);
+        let before = self.identity.as_ref().unwrap_or(table);
+        self.unannounced.files.conversions.retain(|name, _| kind(before, name) == kind(table, name));
     }
 
     /// Whether `table` is resynchronized because its earlier events have another key or mask, or another column under some name.
     fn is_superseded_by(&self, table: &Table) -> bool {
-        let Some(before) = &self.identity else {
-            // The masks of a table that was gone are forgotten.
-            let has_mask = table.columns.iter().any(|column| table.mask_of(column).is_some());
-            return self.is_gone && (has_mask || !self.is_only_retyped);
-        };
+        // The key and the masks of a table that was gone are forgotten.
+        let Some(before) = &self.identity else { return self.is_gone };
 
         !before.keeps_key_in(table)
             || table.columns.iter().any(|new| self.former.contains(&new.name))

@@ -344,8 +344,9 @@ impl Histories {
             }
             if self.is_change_log {
                 history.has_exposed_rows |= history.is_hidden_further_in(table);
-                self.plan_log_repairs(&mut history, table, &mut changes);
-                changes.extend(history.follow_earlier_files(table, self.archives, self.types, now_ms));
+                self.plan_log_repairs(&history, table, &mut changes);
+                changes.extend(history.upgrade_earlier_files(table, self.types));
+                history.note_unannounced(table, self.types, now_ms);
             }
             let reports_loss = |change: &Change| {
                 change.certainty == Likely && matches!(change.subject, ChangeSubject::Gap | ChangeSubject::Restricted)
@@ -389,7 +390,7 @@ impl Histories {
                 Some((new, _)) => format!("it was renamed to {new}, and copies keep its old rows under the old name"),
                 None => "it was dropped, renamed or unpublished, and copies keep its old rows".to_owned(),
             };
-            let mut history = History { former_key: known.only_key().filter(|_| self.is_change_log), ..known.ended() };
+            let mut history = known.ended();
             let was_member = known.identity.as_ref().is_some_and(|table| !table.memberships.is_empty());
             history.unpublished_id = id.filter(|_| was_member && is_selected && renamed.is_none());
             history.renamed_to = renamed.map(|(_, (topic, _))| topic.clone()).or_else(|| known.renamed_to.clone());
@@ -423,7 +424,7 @@ impl Histories {
     fn archive(&self, history: &mut History, changes: &mut Vec<Change>, position: u64) {
         if !self.archives {
             changes.extend(std::mem::take(&mut history.has_archive).then(Change::detached_partition));
-            history.earlier.names.clear();
+            history.unannounced.files.names.clear();
         } else if changes.extract_if(.., |change| change.subject == ChangeSubject::DetachedPartition).count() > 0 {
             history.has_archive = true;
             history.archived_at = position;
@@ -450,7 +451,7 @@ impl Histories {
     }
 
     /// Decides what corrects a change log after each of the `changes` that lead from `history` to `table`.
-    fn plan_log_repairs(&self, history: &mut History, table: &Table, changes: &mut Vec<Change>) {
+    fn plan_log_repairs(&self, history: &History, table: &Table, changes: &mut Vec<Change>) {
         let redefined =
             history.identity.as_ref().filter(|before| is_redefined(before, table, &history.former, self.types));
 
@@ -462,13 +463,6 @@ impl Histories {
 
         let of_table = log_repair::of_table(history.identity.as_ref(), table, &history.former, self.types);
         let converts_key = history.identity.as_ref().is_some_and(|before| log_repair::converts_key(before, table));
-
-        // The columns of a dropped table with this name are forgotten.
-        if redefined.is_some() || history.is_gone {
-            let keeps_key = redefined.is_some_and(|before| before.keeps_key_in(table))
-                || history.former_key.take().is_some_and(|key| key == table.row_key());
-            history.redefine(keeps_key);
-        }
 
         if !self.has_diverged {
             // A copy may be the only one with those rows, and queries may rely on them, so a user decides (invariant 15).

@@ -8,10 +8,12 @@ pub mod announcement_rules;
 mod between_scans;
 mod events;
 mod histories;
+mod previous;
 mod scan;
 mod stored;
 
 pub use announced::{Announced, Findings};
 pub use histories::Histories;
+pub use previous::{Previous, Unannounced};
 pub use scan::{Continuity, Scan};
 pub use stored::{History, MAX_CHANGES, TABLE_KEY};

@@ -1,12 +1,14 @@
 //! The history of one table name, and its form as a source offset.
 
-use super::announced::{Announced, Findings};
+use super::{
+    announced::{Announced, Findings},
+    previous::{Previous, Unannounced},
+};
 use crate::{
     change::{
         Certainty::{self, Notice},
         Change, ChangeSubject,
         doubts::Doubts,
-        earlier_files::EarlierFiles,
         log_repair,
         restore_suspicion::{RestoreSuspicion, SuspicionKind},
     },
@@ -70,15 +72,6 @@ pub struct History {
     /// The names that the stream has used since the last scan, and that the identity lacks.
     #[serde(skip_serializing_if = "is_default")]
     pub announced: BTreeSet<String>,
-    /// Whether a change log has events of this name with another key or other types.
-    #[serde(rename = "levada_redefined", skip_serializing_if = "is_default")]
-    pub is_redefined: bool,
-    /// Whether the earlier events of a redefined table are known to differ only in their types. Earlier releases do not store it.
-    #[serde(rename = "levada_only_retyped", skip_serializing_if = "is_default")]
-    pub is_only_retyped: bool,
-    /// While no table has this name, the key of all events in a change log, if they have only one.
-    #[serde(skip_serializing_if = "is_default")]
-    pub former_key: Option<Vec<String>>,
     /// While no table has this name, the id of the one that has left the publication although it is still selected.
     #[serde(skip_serializing_if = "is_default")]
     pub unpublished_id: Option<u64>,
@@ -109,9 +102,12 @@ pub struct History {
     /// How a change log's events differ from the identity.
     #[serde(skip_serializing_if = "is_default")]
     pub written: Written,
-    /// How a query reads the files that no repair replaces.
+    /// How a query reads the events that have had no announcement.
+    #[serde(flatten)]
+    pub unannounced: Unannounced,
+    /// The table of those events, while its first change is not announced. Releases up to 0.6.0 do not store it.
     #[serde(skip_serializing_if = "is_default")]
-    pub earlier: EarlierFiles,
+    pub previous: Option<Box<Previous>>,
     /// What its topic has to be told. Releases up to 0.6.0 do not store it.
     #[serde(skip_serializing_if = "is_default")]
     pub findings: Findings,
@@ -193,12 +189,6 @@ impl History {
             keeps_rows: false,
             ..change
         });
-    }
-
-    /// The names in the key of all its events. `None` if some may have another key.
-    pub(super) fn only_key(&self) -> Option<Vec<String>> {
-        let Some(table) = &self.identity else { return self.former_key.clone() };
-        (!self.is_redefined || self.is_only_retyped).then(|| table.row_key().into_iter().map(str::to_owned).collect())
     }
 
     /// The former topics of its table, once that has `topic`.

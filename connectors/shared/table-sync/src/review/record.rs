@@ -93,7 +93,7 @@ impl TableRecord {
     pub fn parse(partition: &SourcePartition, offset: &SourceOffset) -> Option<Self> {
         let (server, table) = Self::key(partition)?;
         let history = History::deserialize(offset).ok()?;
-        let migrated = (history.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
+        let migrated = (history.unannounced.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
         let has_key = history.has_key();
         let is_keyless = !has_key && history.identity.is_some();
         let has_exposed_rows = history.has_exposed_rows;

@@ -72,7 +72,7 @@ fn what_is_undone_between_two_scans_is_repaired() {
         log.scan(table());
 
         assert_eq!(log.repair(), expected, "{fact:?}");
-        assert_eq!(log.history().is_redefined, expected == Some(Resync), "{fact:?}");
+        assert_eq!(log.history().unannounced.is_redefined, expected == Some(Resync), "{fact:?}");
     }
 }
 
@@ -194,18 +194,19 @@ fn a_truncation_before_the_drop_keeps_the_archive() {
 }
 
 #[test]
-fn an_archive_follows_a_renamed_column_until_its_name_is_reused() {
+fn a_query_finds_the_unannounced_events_of_a_renamed_column_until_its_name_is_reused() {
     let named = |name: &str| migrated(|table| table.columns[1] = column(2, name));
+    let earlier = |log: &Log| log.history().previous_description().unwrap().earlier.unwrap();
     let mut log = archive();
     log.scan(named("x"));
     log.scan(named("y"));
-    assert_eq!(log.history().earlier.names["y"], ["a", "x"]);
+    assert_eq!(earlier(&log).names["y"], ["a", "x"]);
 
     let mut reused = named("y");
     reused.columns.push(column(4, "a"));
     log.scan(reused);
-    assert!(log.history().earlier.names.is_empty());
-    assert!(log.source.changes("t").contains(&"notice archived y".to_owned()));
+    assert_eq!(earlier(&log).names["y"], ["x"]);
+    assert_eq!(earlier(&log).since_ms, Some(100));
 }
 
 #[test]

@@ -1,0 +1,215 @@
+//! Describes the events that a topic has got without an announcement: those of releases up to 0.6.0, and those that were
+//! written beside such a release's workers. Pure.
+
+use super::{History, MAX_CHANGES};
+use crate::{
+    change::{Certainty::Likely, ChangeSubject, earlier_files::EarlierFiles},
+    table::{
+        identity::{Column, Table},
+        revision::Revision,
+    },
+};
+use levada_table_format::{
+    is_default,
+    records::{ColumnDescription, Description, EarlierEvents, MaskKind, PastStart},
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// What a history knows about its unannounced events. It is the stored format of releases up to 0.6.0.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Unannounced {
+    /// Whether some of them have another key or other types.
+    #[serde(rename = "levada_redefined", skip_serializing_if = "is_default")]
+    pub(crate) is_redefined: bool,
+    /// Whether those are known to differ only in their types.
+    #[serde(rename = "levada_only_retyped", skip_serializing_if = "is_default")]
+    pub(super) is_only_retyped: bool,
+    #[serde(rename = "earlier", skip_serializing_if = "is_default")]
+    pub(super) files: EarlierFiles,
+}
+
+impl Unannounced {
+    /// Notes that a query must skip the events before the last truncation.
+    pub(super) fn redefine(&mut self, keeps_key: bool) {
+        self.is_only_retyped = keeps_key && (self.is_only_retyped || !self.is_redefined);
+        self.is_redefined = true;
+    }
+}
+
+/// A table as its unannounced events have it, from its first change until that is announced. It is a stored format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Previous {
+    table: Table,
+    earlier: EarlierEvents,
+}
+
+impl History {
+    /// The table as it was before its first announced change, with what is known about still earlier events. Once that is
+    /// announced, this is the present table. `None` if its definition is not stored.
+    ///
+    /// An offset does not have its table's name, the order of its key, or the kinds of its masks. So the name is empty, the key
+    /// is in the order of its numbers, and each mask is [`MaskKind::Constant`]. The only types are `json`, `json[]` and `text`.
+    pub fn previous_description(&self) -> Option<Description> {
+        let (table, earlier) = match &self.previous {
+            Some(previous) => (&previous.table, previous.earlier.clone()),
+            None => self.identity.as_ref().map(|table| (table, self.earlier_events(table)))?,
+        };
+
+        let describe = |column: &Column| ColumnDescription {
+            number: column.number,
+            name: column.name.clone(),
+            sql_type: sql_type(column).to_owned(),
+            mask: table.mask_of(column).map(|_| MaskKind::Constant),
+            ..ColumnDescription::default()
+        };
+        let key = table.key.iter().copied().filter(|number| table.column(*number).is_some());
+
+        Some(Description {
+            id: table.id,
+            columns: table.columns.iter().map(describe).collect(),
+            key: if table.row_key().is_empty() { Vec::new() } else { key.collect() },
+            excluded: table.rules.iter().flat_map(|rules| &rules.omitted).copied().collect(),
+            is_archive: self.has_archive,
+            named_topic: self.named_topic.clone().filter(|_| self.previous.is_none()),
+            earlier: Some(earlier),
+            ..Description::default()
+        })
+    }
+
+    /// The table that [`Self::previous_description`] describes.
+    pub fn previous_table(&self) -> Option<&Table> {
+        self.previous.as_ref().map(|previous| &previous.table).or(self.identity.as_ref())
+    }
+
+    fn earlier_events(&self, table: &Table) -> EarlierEvents {
+        let Unannounced { is_redefined, is_only_retyped, files } = &self.unannounced;
+        let names = self.earlier_names(table);
+
+        // Only the events show a key that lasted between two scans.
+        let may_have_other_key = *is_redefined && !is_only_retyped;
+        let mismatched_ms = self.last_change(|subject| may_have_other_key && *subject == ChangeSubject::Mismatched);
+        let superseded_ms = files.superseded_ms.max(mismatched_ms);
+
+        // Releases up to 0.5.0 have stored only their last changes.
+        let has_mask = table.rules.as_ref().is_some_and(|rules| !rules.masks.is_empty());
+        let may_have_other_mask = self.has_exposed_rows
+            || self.last_change(|subject| matches!(subject, ChangeSubject::RemaskedColumn(_))).is_some()
+            || (has_mask && self.changes.len() >= MAX_CHANGES);
+
+        let misnamed_ms = self.last_change(|subject| match subject {
+            ChangeSubject::RenamedColumn(name) => table.has_column_named(name) && !names.contains_key(name),
+            _ => false,
+        });
+
+        // Without a key, an old row must equal an earlier one, which a conversion cannot ensure.
+        let is_unmatchable = table.row_key().is_empty() && (*is_redefined || !names.is_empty());
+        let start = match superseded_ms {
+            _ if is_unmatchable => PastStart::LastTruncation,
+            Some(time_ms) => PastStart::TruncationAfter(time_ms),
+            None if may_have_other_key || may_have_other_mask => PastStart::LastTruncation,
+            None => PastStart::First,
+        };
+
+        EarlierEvents {
+            names,
+            former: self.former.iter().filter(|name| !is_present(table, name)).cloned().collect(),
+            conversions: files.conversions.clone(),
+            is_redefined: *is_redefined || (table.log.is_none() && self.is_retyped_in_place()),
+            start,
+            since_ms: superseded_ms.max(files.name_reused_ms).max(misnamed_ms),
+        }
+    }
+
+    /// The former names of the columns of `table`, by their present ones.
+    fn earlier_names(&self, table: &Table) -> BTreeMap<String, Vec<String>> {
+        let mut names = self.unannounced.files.names.clone();
+        names.retain(|present, _| table.has_column_named(present));
+
+        for (former, present) in &self.renames {
+            let known = names.entry(present.clone()).or_default();
+            if !is_present(table, former) && !known.contains(former) {
+                known.push(former.clone());
+            }
+        }
+        names
+    }
+
+    fn last_change(&self, is_wanted: impl Fn(&ChangeSubject) -> bool) -> Option<Revision> {
+        self.changes.iter().filter(|change| is_wanted(&change.subject)).map(|change| change.revision).max()
+    }
+
+    /// Whether it has recorded a change of a column's type that has caused no truncation.
+    fn is_retyped_in_place(&self) -> bool {
+        let mut changes = self.changes.iter();
+        changes.any(|change| matches!(change.subject, ChangeSubject::RetypedColumn(_)) && change.certainty < Likely)
+    }
+}
+
+/// Readers ignore the case of names.
+fn is_present(table: &Table, name: &str) -> bool {
+    table.columns.iter().any(|column| column.name.eq_ignore_ascii_case(name))
+}
+
+/// A query must know PostgreSQL's type `json`, which accepts documents that a reader rejects.
+fn sql_type(column: &Column) -> &'static str {
+    match column.type_id {
+        114 => "json",
+        199 => "json[]",
+        _ => "text",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_table_format::records::Conversion;
+    use serde_json::{Value, json};
+
+    fn described(mut offset: Value) -> Description {
+        offset["identity"] =
+            json!({"id": 7, "columns": [{"number": 1, "name": "id"}, {"number": 3, "name": "name"}], "key": [1]});
+        History::deserialize(offset).unwrap().previous_description().unwrap()
+    }
+
+    #[test]
+    fn the_past_begins_after_another_key_or_mask_even_without_a_record_of_it() {
+        let change = |subject: &str| json!([{"subject": subject, "certainty": "likely", "at_ms": 5, "text": ""}]);
+
+        for (offset, start, since_ms) in [
+            (json!({}), PastStart::First, None),
+            (json!({"levada_redefined": true, "levada_only_retyped": true}), PastStart::First, None),
+            (json!({"levada_redefined": true}), PastStart::LastTruncation, None),
+            (json!({"levada_changes": change("mask name")}), PastStart::LastTruncation, None),
+            (json!({"earlier": {"superseded_ms": 7}}), PastStart::TruncationAfter(7), Some(7)),
+            (json!({"earlier": {"name_reused_ms": 7}}), PastStart::First, Some(7)),
+            (json!({"levada_changes": change("renamed name")}), PastStart::First, Some(5)),
+            (json!({"levada_changes": change("renamed name"), "renames": {"item": "name"}}), PastStart::First, None),
+        ] {
+            let earlier = described(offset.clone()).earlier.unwrap();
+            assert_eq!((earlier.start, earlier.since_ms), (start, since_ms), "{offset}");
+        }
+    }
+
+    #[test]
+    fn an_offset_of_an_earlier_release_gives_its_columns_and_their_earlier_forms() {
+        let description = described(json!({
+            "levada_redefined": true,
+            "former": ["item", "note"],
+            "former_key": ["id"],
+            "renames": {"item": "name"},
+            "earlier": {"names": {"name": ["title"]}, "conversions": {"name": "decimal"}},
+        }));
+
+        assert_eq!((description.id, &description.key[..]), (7, &[1][..]));
+        assert_eq!(description.column_of("name").unwrap().number, 3);
+
+        let earlier = description.earlier.unwrap();
+        assert_eq!(earlier.names["name"], ["title", "item"]);
+        assert_eq!(earlier.former, ["item", "note"]);
+        assert_eq!(earlier.conversions["name"], Conversion::Decimal);
+        assert!(earlier.is_redefined);
+    }
+}
