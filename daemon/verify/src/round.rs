@@ -146,8 +146,8 @@ impl Comparison<'_> {
 
                 for table in self.tables.all.iter_mut().filter(|table| table.feeds.contains(&feed)) {
                     table.archived_rows.get_or_insert(0);
-                    if let Some(history) = migrated {
-                        table.earlier_names.clone_from(&history.earlier.names);
+                    if let Some(earlier) = migrated.and_then(|history| history.previous_description()?.earlier) {
+                        table.earlier_names = earlier.names;
                     }
                 }
             }
