@@ -210,6 +210,7 @@ impl Herder {
         };
 
         loops.spawn(Arc::clone(&self.statuses).run_writer());
+        loops.spawn(Arc::clone(&self.statuses.status_records).run_descriptions_writer());
         loops.spawn(rebalance::follow_statuses(Arc::clone(&view)));
         tokio::spawn(async move {
             actor.run().await;

@@ -17,7 +17,7 @@ use crate::{
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, TaskSignal};
 use levada_env::{Clock, RealClock};
-use levada_status::repairs::StoppedCopy;
+use levada_table_format::records::Descriptions;
 use levada_table_sync::{
     ReportUnfilled, Review,
     consistency::{
@@ -252,6 +252,14 @@ impl TableKnowledge for TaskReports {
 
     fn unfilled_found(&self, task: &TaskId, report: ReportUnfilled) {
         self.statuses.status_records.unfilled.put(&task.connector, report);
+    }
+
+    fn descriptions_stored(&self, task: &TaskId, topic: &str, descriptions: Descriptions) {
+        // The task of a deleted sink may still commit.
+        let configs = self.configs.read();
+        if configs.connector(&task.connector).is_some() {
+            self.statuses.status_records.put_descriptions(&task.connector, topic, descriptions);
+        }
     }
 
     fn open_gaps(&self, task: &TaskId) -> Vec<String> {

@@ -24,6 +24,7 @@ use levada_converters::{Converter, HeaderConverter};
 use levada_env::{Instant, time};
 use levada_plugin_host::StageFailure;
 use levada_table_format::calls::{FindReplayStart, FindSkippedChange, HasOpenGap, ReadSettledTime, ReportStops};
+use levada_table_format::records::ReportDescriptions;
 use levada_table_sync::{
     ReportUnfilled,
     consistency::{CheckMoments, FindCut, LeftOut, ReadOtherMoments, ReportMoment},
@@ -314,6 +315,10 @@ impl SinkTaskContext for Context {
             }
             ReportUnfilled::NAME => respond(request, |report: ReportUnfilled| {
                 knowledge.unfilled_found(task, report);
+                Ok(())
+            }),
+            ReportDescriptions::NAME => respond(request, |ReportDescriptions { topic, descriptions }| {
+                knowledge.descriptions_stored(task, &topic, descriptions);
                 Ok(())
             }),
             HasOpenGap::NAME => respond(request, |HasOpenGap { topic }| {

@@ -56,6 +56,11 @@ impl<T: Clone + PartialEq + Serialize + DeserializeOwned> StatusRecordMap<T> {
         values.iter().filter(|(_, value)| is_wanted(value)).map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
+    /// What `find` returns for the status records and their names.
+    pub(super) fn filter_map<U, C: FromIterator<U>>(&self, find: impl Fn(&str, &T) -> Option<U>) -> C {
+        self.values.read().iter().filter_map(|(name, value)| find(name, value)).collect()
+    }
+
     pub(super) fn select(&self, is_wanted: impl Fn(&T) -> bool) -> Vec<T> {
         self.values.read().values().filter(|value| is_wanted(value)).cloned().collect()
     }

@@ -1,8 +1,9 @@
 //! The status records in the status topic, as the monitor and the tasks read and write them.
 
 use super::{
-    retired_records::RetiredRecords, reviews::Reviews, status_record_map::StatusRecordMap,
-    status_records::StatusRecords, topic::InternalTopic, unfilled_tables::UnfilledTables,
+    retired_records::RetiredRecords, reviews::Reviews, sink_descriptions::UnstoredDescriptions,
+    status_record_map::StatusRecordMap, status_records::StatusRecords, topic::InternalTopic,
+    unfilled_tables::UnfilledTables,
 };
 use levada_bus::{TopicRecord, WriteRecord};
 use serde::{Serialize, de::DeserializeOwned};
@@ -21,6 +22,7 @@ pub struct StatusRecordStore {
     pub unfilled: UnfilledTables,
     /// What earlier releases have left.
     pub retired: RetiredRecords,
+    pub(super) unstored_descriptions: UnstoredDescriptions,
 }
 
 impl Deref for StatusRecordStore {
@@ -39,6 +41,7 @@ impl StatusRecordStore {
             reviews: Reviews::default(),
             unfilled: UnfilledTables::default(),
             retired: RetiredRecords::default(),
+            unstored_descriptions: UnstoredDescriptions::default(),
         }
     }
 

@@ -5,6 +5,7 @@
 use super::{
     comparisons::{COMPARISON, ComparisonMessage},
     config_state::ConfigMark,
+    former_tables::FormerTable,
     served::{ServedMoments, ServedTable},
     status_record_map::{AnyStatusRecords, StatusRecordMap, record},
     status_state::Status,
@@ -22,6 +23,7 @@ use levada_status::{
     repairs::{LogRepairs, OutdatedCopy, StoppedCopies},
     time::{CompletePeriods, CompleteTimes},
 };
+use levada_table_format::records::Descriptions;
 use levada_table_sync::{
     Renames,
     consistency::{Moment, NoMoment},
@@ -337,9 +339,11 @@ declare_status_records! {
     pub(crate) signal_times: i64 = "levada-signal-time-", Name;
     /// What each deleted connector has left behind.
     pub remains: Remains = "levada-remains-", Name;
-    /// The tables of a CDC source whose offsets were removed, by topic, each with its `LogQuery::definition`. Like the
-    /// files that sinks have written of them, this outlives the connector.
-    pub former_tables: BTreeMap<String, Option<u64>> = "levada-former-tables-", Name;
+    /// The tables of a CDC source whose offsets were removed, by their topics before transforms. Like the files that sinks
+    /// have written of them, this outlives the connector.
+    pub former_tables: BTreeMap<String, FormerTable> = "levada-former-tables-", Name;
+    /// What the targets of change logs have stored about their tables, under `TOPIC/SINK`.
+    pub(super) descriptions: Descriptions = "levada-descriptions-", Subject;
     /// The renamed columns, by the topics of a CDC source.
     pub renames: BTreeMap<String, Renames> = "levada-renames-", Connector;
     /// The moments that the catalog serves of each sink of current tables.

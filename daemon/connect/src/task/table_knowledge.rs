@@ -4,7 +4,7 @@ use super::status::TaskId;
 use crate::{cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TaskSignal};
-use levada_status::repairs::StoppedCopy;
+use levada_table_format::records::Descriptions;
 use levada_table_sync::{ReportUnfilled, Review, consistency::OtherMoments};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -68,6 +68,9 @@ pub trait TableKnowledge: Send + Sync {
 
     /// A sink task leaves columns of a table unfilled.
     fn unfilled_found(&self, _task: &TaskId, _report: ReportUnfilled) {}
+
+    /// The target of a sink task has stored these descriptions of a topic.
+    fn descriptions_stored(&self, _task: &TaskId, _topic: &str, _descriptions: Descriptions) {}
 
     /// The values from before a rule that a topic of a sink may have (invariant 16).
     fn old_values(&self, _task: &TaskId, _topic: &str) -> Option<OldValues> {

@@ -276,6 +276,7 @@ impl Connectors {
         let mut records = view.status_records.remove_connector(name);
         if is_sink {
             records.extend(view.status_records.reviews.remove(name));
+            view.status_records.remove_descriptions(name);
         }
         if !records.is_empty()
             && let Err(error) = view.status_records.write(records).await

@@ -4,14 +4,13 @@ use crate::pipeline::End;
 use levada_bus::BoxFuture;
 use levada_connect::{
     herder::{HerderError, HerderHandle, View},
-    store::Remains,
+    store::{FormerTable, Remains},
 };
 use levada_connector_api::SourceOffset;
 use levada_env::time::{self, Duration};
 use levada_status::MAX_RECORDED_TABLES;
 use levada_table_sync::TableRecord;
-use levada_views::LogQuery;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long the creation of an import waits for its offsets, and for the note on them.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -89,27 +88,46 @@ pub(super) async fn note_reset(view: &View, name: &str, has_offsets: bool) -> Re
 }
 
 /// Notes the tables in a source's offsets before those are removed. Their files stay, so its successor must truncate
-/// them, and their views must allow for earlier types.
+/// them, and must find the topics that they have kept through renames.
 pub(super) async fn note_former_tables(herder: &HerderHandle, name: &str) -> Result<(), HerderError> {
     let status_records = &herder.view.status_records;
-    let mut tables = status_records.former_tables.get(name).unwrap_or_default();
+    let records = TableRecord::all(&herder.offset_store.all(name).await?).collect();
+    let mut tables = with_tables(status_records.former_tables.get(name).unwrap_or_default(), records);
 
-    for (partition, offset) in herder.offset_store.all(name).await? {
-        let Some(TableRecord { topic, .. }) = TableRecord::parse(&partition, &offset) else { continue };
-        let mut query = LogQuery::parse(&offset);
-
-        match (tables.get(&topic), &mut query) {
-            (Some(earlier), Some(query)) => query.follow(*earlier),
-            (None, _) if topic.is_empty() || tables.len() >= MAX_RECORDED_TABLES => continue,
-            _ => {}
+    // An older worker cannot read a name, and would forget all topics.
+    if herder.view.workload().has_older_workers() {
+        for table in tables.values_mut() {
+            table.name = None;
         }
-        tables.insert(topic, query.and_then(|query| query.definition()));
     }
 
     if !tables.is_empty() {
         status_records.write(vec![status_records.former_tables.set(name, Some(tables))]).await?;
     }
     Ok(())
+}
+
+/// Adds a source's `records` to its former `tables`. A name stays only with the topic that has had it last.
+fn with_tables(
+    mut tables: BTreeMap<String, FormerTable>,
+    mut records: Vec<TableRecord>,
+) -> BTreeMap<String, FormerTable> {
+    let names: BTreeSet<_> = records.iter().map(|record| &record.table).collect();
+    for table in tables.values_mut() {
+        table.name.take_if(|name| names.contains(name));
+    }
+
+    // A gone record may have the topic of a captured one, which comes first.
+    records.sort_by_key(|record| record.is_gone);
+    let mut noted = BTreeSet::new();
+
+    for record in records {
+        let fits = tables.len() < MAX_RECORDED_TABLES || tables.contains_key(&record.topic);
+        if fits && !record.topic.is_empty() && noted.insert(record.topic.clone()) {
+            tables.insert(record.topic, FormerTable { name: (!record.is_gone).then_some(record.table) });
+        }
+    }
+    tables
 }
 
 /// The number of offsets that a new import would inherit. It is read before the import can store its own.
@@ -134,4 +152,28 @@ pub(super) async fn note_inheritance(view: &View, name: &str, offsets: usize) {
 
 pub(super) async fn forget_inheritance(view: &View, name: &str) {
     view.status_records.share(&view.status_records.inherited_offsets, name, None).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_topic_keeps_the_name_of_its_last_captured_table() {
+        let record = |table: &str, topic: &str, is_gone| TableRecord {
+            table: table.to_owned(),
+            topic: topic.to_owned(),
+            is_gone,
+            ..TableRecord::default()
+        };
+
+        let first = with_tables(
+            BTreeMap::new(),
+            vec![record("a", "a", true), record("b", "a", false), record("c", "x", false)],
+        );
+        let second = with_tables(first, vec![record("c", "c", false), record("d", "d", true)]);
+
+        let names: Vec<_> = second.iter().map(|(topic, table)| (topic.as_str(), table.name.as_deref())).collect();
+        assert_eq!(names, [("a", Some("b")), ("c", Some("c")), ("d", None), ("x", None)]);
+    }
 }
