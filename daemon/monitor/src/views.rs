@@ -42,7 +42,7 @@ const CHECKS_FOR_FILES: &str =
     "-- It may have no file yet. If so, its view asks you to run this script again once it has one.\n";
 const AWAITS_FILES: &str = "-- Its sink has not written its rows yet. Until it has, its view fails.\n";
 const FIXED_FILES: &str =
-    "-- Its earlier files differ. If its view cannot read a new file, it asks you to run this script again.\n";
+    "-- Its earlier files may differ. If its view cannot read a new file, it asks you to run this script again.\n";
 
 /// The column in which a united view has each row's schema.
 const SCHEMA_COLUMN: &str = "__schema";
@@ -154,7 +154,9 @@ impl TopicFolder {
         let last_file = self.last_file.as_deref().filter(|name| !name.contains("${"));
         let path = self.path.as_ref()?;
         let extent = *self.extent.as_ref().ok()?;
-        let folder = LogFolder { path, format, has_data: self.has_data, defers_failure, last_file, extent, label };
+        let (has_data, is_deferred) = (self.has_data, self.has_doubtful_path(format));
+        let folder = LogFolder { path, format, has_data, defers_failure, is_deferred, last_file, extent, label };
+
         let query = match &self.contents {
             Contents::Changes(table) => {
                 self.past.map_or_else(|| folder.current_rows(table), |past| folder.past_rows(table, past))
@@ -201,7 +203,7 @@ impl TopicFolder {
         else {
             return false;
         };
-        table.columns().iter().any(|column| column.eq_ignore_ascii_case(name))
+        table.columns().any(|column| column.eq_ignore_ascii_case(name))
     }
 
     /// The short and the long form of its view's name.

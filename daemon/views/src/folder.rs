@@ -2,34 +2,17 @@
 
 use crate::{
     Extent, FolderFormat, LogFolder, Query,
-    conversion::{Conversions, SCHEMA_COLUMNS},
+    iceberg::Scan,
+    layouts::{Listed, Lister},
     links::{Preset, STATE, all_files_missing, keyed_unless_missing, missing_files, unless_missing},
     query::CREATES_VIEW,
     refill::{self, SINCE_TRUNCATION, STATE_COLUMNS},
     scope::ADDED,
-    scope::reader,
-    sql::{distinct, list, literal, quoted, unused_name, with_columns},
+    selection::Selection,
+    sql::{literal, quoted, unused_name, with_columns},
     table::LogQuery,
-    unscanned,
 };
 use levada_table_format::{FileFormat, records::keyed_rows::FILE_COLUMNS};
-
-/// The only column by which DuckDB 1 skips a file without opening it.
-const FILE_NAME: &str = "filename";
-
-/// The changes in the files from a folder's last truncation on.
-pub(crate) struct LatestChanges {
-    /// Their relation.
-    pub changes: String,
-    /// The expression for the variable that lists those files.
-    pub files: String,
-    /// A relation with a `message` once that variable is out of date.
-    pub fault: Option<String>,
-    /// The statements that give it the result of `LogFolder::latest_files`.
-    pub listing: Vec<String>,
-    /// The statement that replaces this by the result of [`Conversions::plan`].
-    pub conversion: Option<String>,
-}
 
 impl LogFolder<'_> {
     /// The query for all records.
@@ -41,7 +24,7 @@ impl LogFolder<'_> {
     /// created with [`Query::unchecked_view`].
     pub fn requiring_files(self, mut query: Query) -> Query {
         // An Iceberg table can exist before its first data file does.
-        if self.format == FolderFormat::Iceberg && !self.checks_for_files() && !self.path.contains('"') {
+        if self.format == FolderFormat::Iceberg && !self.checks_for_files() && !self.is_deferred {
             let has_no_row = format!("SELECT NOT EXISTS (FROM iceberg_scan({}))", literal(self.path));
             query.variables.push(set_variable(&self.empty_variable(), &has_no_row));
         }
@@ -73,79 +56,82 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         if !has_whole_topic || self.format != FolderFormat::Files(FileFormat::Parquet) {
             return self.query(rows);
         }
-        self.query(keyed_unless_missing(&rows, &self.missing_files(Preset::Table, "__levada_file")))
-    }
-
-    /// The query for a folder that has the current rows of `table`. It may keep dropped columns too.
-    pub fn mirrored_rows(self, table: &LogQuery) -> Query {
-        let columns = distinct(table.columns.iter().cloned());
-        self.query(format!("SELECT {}\nFROM {}", list(&columns), with_columns(&self.relation(&columns), &columns)))
-    }
-
-    /// The query for a current table of `preset=changes`. It has the same columns as [`Self::current_rows`].
-    pub fn last_changes(self, table: &LogQuery) -> Query {
-        self.query(table.last_changes(&self.relation(&table.stored_names()), self.format))
+        self.query(keyed_unless_missing(&rows, &self.missing_files(Preset::Table, "__levada_file", None)))
     }
 
     /// The query that rebuilds the current rows of `table` from its changes.
     pub fn current_rows(self, table: &LogQuery) -> Query {
-        let stored = table.stored_names();
-        let empty = [stored.as_slice(), &ADDED.map(str::to_owned)].concat();
+        let selection = Selection::of_files(table);
+        let empty = [selection.columns.as_slice(), &ADDED.map(str::to_owned)].concat();
 
-        let is_parquet = self.format == FolderFormat::Files(FileFormat::Parquet);
-        let conversions = if is_parquet { table.conversions() } else { None };
         // The types in later files must not change those of a pinned query.
-        let is_pinned = self.extent.end_position().is_some();
-        let format = match self.format {
-            _ if self.extent == Extent::Empty => {
-                return self.query(table.current_rows(&self.relation(&empty), self.format));
+        let is_listed = table.has_mixed_files() || self.extent.end_position().is_some();
+
+        match self.format {
+            _ if self.extent == Extent::Empty => self.query(selection.current_rows(&self.relation(&empty))),
+            FolderFormat::Iceberg => {
+                let Scan { records, selection, statement } = self.scan(table, None);
+                self.whole_table(table, &selection, &records, Vec::new()).preceded_by(statement)
             }
-            FolderFormat::Files(format) if table.is_redefined || conversions.is_some() || is_pinned => format,
-            _ if is_parquet && table.has_json => return self.skipping_superseded(table, &empty),
-            _ => return self.whole_table(table, &self.relation(&empty), &self.pattern(), None),
-        };
-
-        let latest = self.latest_changes(table, format, conversions.as_ref());
-        let mut query = self.whole_table(table, &latest.changes, &format!("{}.latest", latest.files), latest.fault);
-
-        query.variables.extend(latest.listing.into_iter().chain(latest.conversion));
-        Query { has_fixed_files: !is_pinned, ..query }
+            FolderFormat::Files(FileFormat::Parquet) if is_listed => self.listed_files(table),
+            FolderFormat::Files(FileFormat::Json) if is_listed => self.listed_json(table, &empty),
+            FolderFormat::Files(FileFormat::Parquet) if table.has_json => self.skipping_superseded(table, &empty),
+            FolderFormat::Files(_) => self.whole_table(table, &selection, &self.relation(&empty), Vec::new()),
+        }
     }
 
-    /// DuckDB cannot unite all types with those of earlier files, and a view cannot choose its own files.
-    pub(crate) fn latest_changes(
-        self,
-        table: &LogQuery,
-        format: FileFormat,
-        conversions: Option<&Conversions>,
-    ) -> LatestChanges {
-        let stored = table.stored_names();
-        let empty = [stored.as_slice(), &ADDED.map(str::to_owned)].concat();
-
-        let variable = format!("{} files", self.label);
-        let files = format!("getvariable({})", literal(&variable));
-        let has_file_name = stored.iter().chain(&table.former).any(|name| name.eq_ignore_ascii_case(FILE_NAME));
-        let latest = self.since_truncation(format, &files, has_file_name, conversions.is_some());
-        let changes = self.within_extent(self.unless_empty(latest, &empty));
+    /// The query for the rows of `table` in the Parquet files from the last truncation on.
+    fn listed_files(self, table: &LogQuery) -> Query {
+        let Listed { changes, selection, statement, fault } = Lister { folder: self, table, past: None }.listed();
+        let mut faults = Vec::from_iter(fault);
+        let mut statements = Vec::new();
 
         // One view cannot have the types of both the previous and the new rows.
-        let retyping = self.retyping_refill();
-        let message = self.outdated("rows with other types");
-        let fault = retyping.map(|retyping| refill::has_ended(&self.state(table), &retyping, &message));
-
-        let mut listing = Vec::new();
         if self.hides_refills() {
-            let refill = self.read_files(table, "refill", |files| files.retyping_refill());
-            listing.push(set_variable(&self.retyping_variable(), &refill));
-        }
-        listing.push(set_variable(&variable, &self.latest_files(format, table)));
+            let refill = self.read_files(table, |files| files.retyping_refill());
+            let refill = self.unless_empty(refill, &["refill".to_owned()]);
+            statements.push(set_variable(&self.retyping_variable(), &format!("FROM {refill}")));
 
-        let conversion = conversions.map(|conversions| {
-            let schemas =
-                self.unless_empty(format!("parquet_schema({files}.latest)"), &SCHEMA_COLUMNS.map(str::to_owned));
-            set_variable(&variable, &conversions.plan(&files, &schemas))
-        });
-        LatestChanges { changes, files, fault, listing, conversion }
+            let message = self.outdated("rows with other types");
+            faults.push(refill::has_ended(&self.state(table), &self.retyping_refill(), &message));
+        }
+        statements.push(statement);
+
+        let query = self.whole_table(table, &selection, &changes, faults).preceded_by(statements);
+        Query { has_fixed_files: self.extent == Extent::Latest, ..query }
+    }
+
+    /// The query for the rows of `table` in the JSON files from the last truncation on. Those have no schema by which a later
+    /// file could be checked, so it fails at the first one. Without earlier files, it reads all.
+    fn listed_json(self, table: &LogQuery, empty: &[String]) -> Query {
+        let variable = format!("{} files", self.label);
+        let files = format!("getvariable({})", literal(&variable));
+        let pattern = self.pattern();
+        let file = file_column(table);
+
+        let records = format!("read_json({pattern}, filename = '{file}', hive_partitioning = false)");
+        let records = self.unless_empty(records, &[file.clone(), "__op".to_owned(), "__offset".to_owned()]);
+        let listing = format!(
+            "WITH parts AS (
+    SELECT {file}::varchar AS file, max(__offset) >= coalesce(max(max(__offset) FILTER (__op = 't')) OVER (), 0) AS is_latest
+    FROM {} GROUP BY {file})
+  SELECT {{
+    latest: if(bool_and(is_latest), [{pattern}], coalesce(list(file) FILTER (is_latest), [{pattern}])),
+    known: if(bool_and(is_latest), NULL, list(file))}} FROM parts",
+            self.within_extent(records)
+        );
+
+        let changes = self.unless_empty(read_all(FileFormat::Json, &format!("{files}.latest")), empty);
+        let message = self.outdated("new files");
+        let later =
+            format!("(SELECT {message} AS message FROM glob({pattern}) WHERE NOT list_contains({files}.known, file))");
+        let faults = Vec::from_iter((self.extent == Extent::Latest).then_some(later));
+
+        let query = self.whole_table(table, &Selection::of_files(table), &self.within_extent(changes), faults);
+        Query {
+            has_fixed_files: self.extent == Extent::Latest,
+            ..query.preceded_by([set_variable(&variable, &listing)])
+        }
     }
 
     /// The query for the rows of `table`, which does not read the values from before the last truncation. Up to 0.5.0, a
@@ -164,43 +150,44 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
         // DuckDB skips row groups only for a constant. A session without the variable reads all of them.
         let changes = format!("(FROM {} WHERE __offset >= coalesce({start}, -1))", self.relation(empty));
-        let mut query = self.whole_table(table, &changes, &self.pattern(), Some(replaced));
-        query.variables.push(set_variable(&variable, &self.effective_truncation(table)));
-        query
+        let query = self.whole_table(table, &Selection::of_files(table), &changes, vec![replaced]);
+
+        let extent = self.unless_empty(self.read_files(table, |files| files.extent()), &["truncation".to_owned()]);
+        query.preceded_by([set_variable(&variable, &format!("SELECT truncation FROM {extent}"))])
     }
 
-    /// The query for the rows of `table`, given the relation of its `changes` and the expression of their `files`. It fails
-    /// if a file is known to be missing, if the files contradict an outdated definition, or if the relation `fault` has a
-    /// `message`.
-    fn whole_table(self, table: &LogQuery, changes: &str, files: &str, fault: Option<String>) -> Query {
+    /// The query for the rows of `table`, given the relation of its `changes`. It fails if a file is known to be missing, if
+    /// the table has changed since, or if one of the further `faults` has a `message`.
+    fn whole_table(self, table: &LogQuery, selection: &Selection, changes: &str, mut faults: Vec<String>) -> Query {
         let state = self.hides_refills().then(|| self.state(table));
         let whole = state.as_ref().map(|state| refill::whole_changes(state, changes));
         let changes = whole.as_deref().unwrap_or(changes);
-        let rows = table.current_rows(changes, self.format);
+        let rows = selection.current_rows(changes);
 
-        let mut faults = Vec::from_iter(unscanned::misread_rows(table, changes, self.label));
         faults.extend(self.other_key(table, changes));
-        if self.format == FolderFormat::Files(FileFormat::Parquet) {
-            faults.push(if let Some(state) = &state {
-                format!("(SELECT message FROM {state} WHERE message IS NOT NULL)")
-            } else {
-                self.missing_files(Preset::Changes, &file_column(table))
-            });
-
-            let mixed = unscanned::mixed_types(table, files, self.label);
-            faults.extend(mixed.map(|mixed| self.unless_empty(mixed, &["message".to_owned()])));
+        match self.format {
+            FolderFormat::Files(FileFormat::Parquet) => {
+                faults.push(if let Some(state) = &state {
+                    format!("(SELECT message FROM {state} WHERE message IS NOT NULL)")
+                } else {
+                    self.missing_files(Preset::Changes, &file_column(table), self.outdating_footer(table).as_deref())
+                });
+                faults.extend(self.unwritten_column(table));
+            }
+            FolderFormat::Iceberg => faults.extend(self.outdating_file(table)),
+            FolderFormat::Files(FileFormat::Json) => {}
         }
-
-        faults.extend(fault);
         if faults.is_empty() {
             return self.query(rows);
         }
 
         // An unreadable document from an earlier release must not fail the queries of other columns.
-        let faults = faults.join("\nUNION ALL FROM ");
+        let skips_unused_columns = table.has_json || self.format == FolderFormat::Iceberg;
         let shared = (self.hides_refills() && !table.has_json)
             .then(|| self.state_relation(table, Preset::Changes, SINCE_TRUNCATION));
-        self.query(unless_missing(&rows, table.columns.len(), shared.as_deref(), &faults, table.has_json))
+
+        let faults = faults.join("\nUNION ALL FROM ");
+        self.query(unless_missing(&rows, selection.columns.len(), shared.as_deref(), &faults, skips_unused_columns))
     }
 
     /// Whether its query stops at an unfinished refill. A pinned one needs no check: such a table is out of step.
@@ -219,7 +206,8 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
     /// The relation [`refill::Files::state`], also for a folder without files.
     pub(crate) fn state_relation(self, table: &LogQuery, preset: Preset, start: &str) -> String {
-        let state = refill::Files { pattern: &self.pattern(), file: &file_column(table) }.state(self, preset, start);
+        let state =
+            refill::Files { pattern: &self.pattern(), file: &file_column(table) }.state(self, table, preset, start);
         let if_empty = if self.has_data {
             format!("{}, NULL AS refill, NULL AS end_position", all_files_missing(preset, self.label))
         } else {
@@ -228,15 +216,9 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         self.with_fallback(state, &if_empty)
     }
 
-    /// The query for the only `column` of a `relation` about the folder's files. It has no row if there are none.
-    fn read_files(self, table: &LogQuery, column: &str, relation: fn(refill::Files<'_>) -> String) -> String {
-        let relation = relation(refill::Files { pattern: &self.pattern(), file: &file_column(table) });
-        format!("FROM {}", self.unless_empty(relation, &[column.to_owned()]))
-    }
-
-    /// The query for the position of the last truncation before any unfinished refill.
-    fn effective_truncation(self, table: &LogQuery) -> String {
-        self.read_files(table, "truncation", |files| files.truncation())
+    /// A `relation` about the folder's Parquet files, of which there must be one.
+    pub(crate) fn read_files(self, table: &LogQuery, relation: fn(refill::Files<'_>) -> String) -> String {
+        relation(refill::Files { pattern: &self.pattern(), file: &file_column(table) })
     }
 
     fn retyping_variable(self) -> String {
@@ -245,8 +227,8 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
     /// The expression for the position of the refill that was changing a column's type when the script ran, or NULL. The
     /// query then reads only the files from before it.
-    fn retyping_refill(self) -> Option<String> {
-        self.hides_refills().then(|| format!("getvariable({})::bigint", literal(&self.retyping_variable())))
+    pub(crate) fn retyping_refill(self) -> String {
+        format!("getvariable({})::bigint", literal(&self.retyping_variable()))
     }
 
     /// A relation with a `message` while the previous rows in `changes` have another key than `table`.
@@ -257,13 +239,14 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
             _ => return None,
         };
 
-        let fault = refill::other_key(changes, &is_unfinished, table.rekeyed_ms?, self.label);
+        let fault = refill::other_key(changes, &is_unfinished, table.rekeying?, self.label);
         Some(self.unless_empty(fault, &["message".to_owned()]))
     }
 
-    /// A relation with a `message` if a Parquet file is known to be missing. `file` is a name that no column has.
-    fn missing_files(self, preset: Preset, file: &str) -> String {
-        let missing = missing_files(preset, &self.pattern(), self, file);
+    /// A relation with a `message` if a Parquet file is known to be missing, or if the query `outdating` has one. `file` is a
+    /// name that no column has.
+    fn missing_files(self, preset: Preset, file: &str, outdating: Option<&str>) -> String {
+        let missing = missing_files(preset, &self.pattern(), self, file, outdating);
         let if_empty = if self.has_data {
             all_files_missing(preset, self.label)
         } else {
@@ -291,13 +274,17 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
     /// A literal with the pattern of its files, or of one that each Iceberg table has.
     pub(crate) fn pattern(self) -> String {
-        // A wildcard in the directory's own name would select the files of other directories.
-        let directory = self.path.replace('[', "[[]").replace('*', "[*]").replace('?', "[?]");
-        let files = match self.format {
+        self.pattern_of(match self.format {
             FolderFormat::Files(FileFormat::Parquet) => "**/*.parquet",
             FolderFormat::Files(FileFormat::Json) => "**/*.json*",
             FolderFormat::Iceberg => "metadata/version-hint.*",
-        };
+        })
+    }
+
+    /// A literal with the pattern `files` below its path.
+    pub(crate) fn pattern_of(self, files: &str) -> String {
+        // A wildcard in the directory's own name would select the files of other directories.
+        let directory = self.path.replace('[', "[[]").replace('*', "[*]").replace('?', "[?]");
         literal(&format!("{directory}/{files}"))
     }
 
@@ -315,7 +302,7 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
     }
 
     /// Leaves out later changes, before anything looks for truncations and for the last change of each row.
-    fn within_extent(self, records: String) -> String {
+    pub(crate) fn within_extent(self, records: String) -> String {
         match self.extent {
             Extent::Empty => format!("(FROM {records} LIMIT 0)"),
             Extent::Pinned { end_position: Some(end), .. } => format!("(FROM {records} WHERE __offset < {end})"),
@@ -328,7 +315,7 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
     }
 
     /// The relation `records`, or the result of the query `if_empty` if the script has found no file.
-    fn with_fallback(self, records: String, if_empty: &str) -> String {
+    pub(crate) fn with_fallback(self, records: String, if_empty: &str) -> String {
         if !self.checks_for_files() {
             return records;
         }
@@ -351,104 +338,23 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         )
     }
 
-    /// The records of the `files` that [`Self::latest_files`] has found, and those of later files. It fails rather than
-    /// omit a later file that it cannot read. If it `converts`, the variable has the result of `Conversions::plan`.
-    fn since_truncation(self, format: FileFormat, files: &str, has_file_name: bool, converts: bool) -> String {
-        let pattern = self.pattern();
-        let latest =
-            if converts { format!("query({files}.read)") } else { read_all(format, &format!("{files}.latest")) };
-        if self.extent != Extent::Latest {
-            return latest;
-        }
-
-        let reads_later = self.retyping_refill().map(|refill| format!(" AND {refill} IS NULL")).unwrap_or_default();
-        let is_later = |file: &str| format!("NOT list_contains({files}.known, {file}){reads_later}");
-
-        if format == FileFormat::Json || has_file_name {
-            let message = self.outdated("new files");
-            return format!(
-                "(FROM {latest}
-    WHERE (SELECT if(count(*) = 0, true, error({message})) FROM glob({pattern}) WHERE {}))",
-                is_later("file")
-            );
-        }
-
-        let mut later =
-            format!("read_parquet([{files}.newest, {pattern}], filename = true, hive_partitioning = false)");
-        if converts {
-            later = format!("query({files}.projection || {})", literal(&format!(" FROM {later}")));
-        }
-
-        // Without `union_by_name`, the first file decides the columns, and DuckDB would drop or convert others silently.
-        let message = self.outdated("new files with other columns");
-        format!(
-            "(FROM (
-    FROM {latest}
-    UNION ALL BY NAME
-    FROM {later}
-    WHERE {})
-  WHERE (SELECT if(count(DISTINCT fields) = 1, true, error({message})) FROM (
-    SELECT list_sort(list((name, type, converted_type, logical_type, scale)::varchar)) AS fields
-    FROM parquet_schema({pattern})
-    WHERE file_name = {files}.newest OR {} GROUP BY file_name)))",
-            is_later(FILE_NAME),
-            is_later("file_name")
-        )
-    }
-
     /// A literal with the error of a query whose variables no longer describe the folder.
-    fn outdated(self, news: &str) -> String {
+    pub(crate) fn outdated(self, news: &str) -> String {
         literal(&format!("{} has received {news} since the script ran. Run the script again.", self.label))
-    }
-
-    /// The query for a struct with the files from the last truncation on (`latest`), the `newest` one, and all that are
-    /// `known`. Without earlier files, `latest` is their pattern, which includes later ones, and `known` is NULL.
-    fn latest_files(self, format: FileFormat, table: &LogQuery) -> String {
-        let file = file_column(table);
-        let reader = reader(format);
-        let pattern = self.pattern();
-        let records = format!("{reader}({pattern}, filename = '{file}', hive_partitioning = false)");
-        let records = self.unless_empty(records, &[file.clone(), "__op".to_owned(), "__offset".to_owned()]);
-        let records = self.within_extent(records);
-
-        let mut is_latest = "max(__offset) >= coalesce(max(max(__offset) FILTER (__op = 't')) OVER (), 0)".to_owned();
-        let mut known = "list(file)".to_owned();
-        if let Some(retyping) = self.retyping_refill() {
-            let truncation = self.effective_truncation(table);
-            is_latest = format!("max(__offset) >= ({truncation}) AND (min(__offset) < {retyping}) IS NOT FALSE");
-
-            // The file that ends a refill may have no rows.
-            let empty = format!("(SELECT file_name FROM parquet_file_metadata({pattern}) WHERE num_rows = 0)");
-            let empty = self.unless_empty(empty, &["file_name".to_owned()]);
-            known = format!("list_concat({known}, (SELECT list(file_name::varchar) FROM {empty}))");
-        }
-
-        // If all files of a pinned query are gone, it must still get as far as the check that says so.
-        let mut latest = format!("coalesce(list(file) FILTER (is_latest), [{pattern}])");
-        if self.extent == Extent::Latest {
-            latest = format!("if(bool_and(is_latest), [{pattern}], {latest})");
-        }
-
-        format!(
-            "WITH parts AS (
-    SELECT {file}::varchar AS file, max(__offset) AS last_offset,
-      {is_latest} AS is_latest
-    FROM {records} GROUP BY {file})
-  SELECT {{
-    latest: {latest},
-    newest: arg_max(file, (is_latest, last_offset)),
-    known: if(bool_and(is_latest), NULL, {known})}} FROM parts"
-        )
     }
 }
 
 /// A name for the file of a row that no column of `table` has.
-fn file_column(table: &LogQuery) -> String {
-    unused_name("__file", &[table.stored_names().as_slice(), &table.former].concat())
+pub(crate) fn file_column(table: &LogQuery) -> String {
+    unused_name("__file", &table.known_names.iter().cloned().collect::<Vec<_>>())
 }
 
 fn read_all(format: FileFormat, paths: &str) -> String {
-    format!("{}({paths}, union_by_name = true, hive_partitioning = false)", reader(format))
+    let reader = match format {
+        FileFormat::Parquet => "read_parquet",
+        FileFormat::Json => "read_json",
+    };
+    format!("{reader}({paths}, union_by_name = true, hive_partitioning = false)")
 }
 
 pub(crate) fn set_variable(name: &str, query: &str) -> String {

@@ -1,23 +1,27 @@
 //! Generates the DuckDB queries that return a table's rows from a sink's files (ADR 26). Pure.
 //!
-//! A [`LogFolder`] says where a topic's records are, and a [`LogQuery`] what its table looks like. Together they yield a [`Query`]
-//! for the table's current rows, or for its [`Past`].
+//! A [`LogFolder`] says where a topic's records are, and a [`LogQuery`] what its table has looked like. Together they yield a
+//! [`Query`] for the table's current rows, or for its [`Past`].
 
+mod beginning;
 mod conversion;
+mod eras;
 mod folder;
-mod lineage;
+mod iceberg;
+mod layouts;
 mod links;
+mod outdated;
 mod past;
 mod query;
 mod refill;
-mod reports;
 mod scope;
+mod selection;
 mod sql;
 mod table;
-mod unscanned;
+#[cfg(test)]
+mod testing;
 mod versions;
 
 pub use query::Query;
-pub use reports::{changed_query_event, changed_query_note};
 pub use scope::{Extent, FolderFormat, LogFolder, Past};
-pub use table::LogQuery;
+pub use table::{LogQuery, rekeyed_at};

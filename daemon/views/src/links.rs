@@ -8,6 +8,7 @@ use crate::{
     sql::{literal, with_columns},
 };
 use levada_connector_api::inventory::LINK_KEY;
+use levada_table_format::records::OUTDATED_KEY;
 
 /// The name of the relation with what a query has found out about its folder.
 pub(crate) const STATE: &str = "levada_folder";
@@ -52,8 +53,8 @@ impl Preset {
     }
 }
 
-/// The common tables `files`, with the positions in each file of `pattern` that has rows, and `links`, with their footers.
-/// `file` is a name that no column has.
+/// The common tables `files`, with the positions in each file of `pattern` that has rows, the `footers` of all
+/// files, and the `links` in those. `file` is a name that no column has.
 pub(crate) fn listing(preset: Preset, pattern: &str, file: &str) -> String {
     let records = preset.records(pattern, file);
 
@@ -61,9 +62,10 @@ pub(crate) fn listing(preset: Preset, pattern: &str, file: &str) -> String {
         "files AS MATERIALIZED (
     SELECT {file} AS file_name, min(__offset) AS low, max(__offset) AS high, list(__offset) FILTER (__op::varchar = 't') AS truncations
     FROM {records} GROUP BY {file}),
+  footers AS MATERIALIZED (FROM parquet_kv_metadata({pattern}) WHERE key IN ('{LINK_KEY}', '{OUTDATED_KEY}')),
   links AS MATERIALIZED (
     SELECT file_name, try_cast(string_split(value::varchar, ' ') AS bigint[]) AS link, coalesce(link[6], 0) AS part
-    FROM parquet_kv_metadata({pattern}) WHERE key = '{LINK_KEY}')"
+    FROM footers WHERE key = '{LINK_KEY}')"
     )
 }
 
@@ -74,13 +76,21 @@ pub(crate) fn last_truncation(end: &str) -> String {
     )
 }
 
-/// A relation with a `message` if the files of `pattern` lack one since their last truncation.
-pub(crate) fn missing_files(preset: Preset, pattern: &str, folder: LogFolder<'_>, file: &str) -> String {
+/// A relation with a `message` if the files of `pattern` lack one since their last truncation, or if the query
+/// `outdating` has one.
+pub(crate) fn missing_files(
+    preset: Preset,
+    pattern: &str,
+    folder: LogFolder<'_>,
+    file: &str,
+    outdating: Option<&str>,
+) -> String {
     // A pinned query needs the files that a later truncation has superseded.
     let end = folder.extent.end_position().map_or_else(|| "NULL".to_owned(), |end| end.to_string());
     let gaps = gaps(preset, pattern, folder, &last_truncation(&end));
+    let outdating = outdating.map(|query| format!("\n  UNION ALL {query}")).unwrap_or_default();
 
-    format!("(\n  WITH {}\n  {gaps})", listing(preset, pattern, file))
+    format!("(\n  WITH {}\n  {gaps}{outdating})", listing(preset, pattern, file))
 }
 
 /// The query for a `message` on each file after the position `truncation` that a [`listing`] lacks. No link names the

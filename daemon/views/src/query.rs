@@ -44,6 +44,12 @@ impl Query {
         Self { variables: Vec::new(), select: members.join(UNION), has_fixed_files: false }
     }
 
+    /// Adds `statements` to those that must run before it.
+    pub(crate) fn preceded_by(mut self, statements: impl IntoIterator<Item = String>) -> Self {
+        self.variables.extend(statements);
+        self
+    }
+
     /// The statements that create it as a view.
     pub fn view(&self, name: &str) -> String {
         format!("{}CREATE OR REPLACE VIEW {} AS\n{};", self.variables.concat(), quoted(name), self.select)

@@ -15,6 +15,7 @@ use crate::{
     LogFolder,
     links::{Preset, STATE, gaps, last_truncation, listing},
     sql::literal,
+    table::{LogQuery, Rekeying},
 };
 
 /// The columns of [`Files::state`].
@@ -46,18 +47,21 @@ pub(crate) struct Files<'a> {
 }
 
 impl Files<'_> {
-    /// A relation with one row: the `message` if a file is missing, the position of an unfinished `refill`, and the
-    /// `end_position` of the changes that count. The files after the position `start` are needed, which may read `extent`.
-    pub(crate) fn state(self, folder: LogFolder<'_>, preset: Preset, start: &str) -> String {
-        let gaps = gaps(preset, self.pattern, folder, start);
+    /// A relation with one row: the `message` if a file is missing or outdates the query of `table`, the position of an
+    /// unfinished `refill`, and the `end_position` of the changes that count. The files after the position `start` are needed,
+    /// which may read `extent`.
+    pub(crate) fn state(self, folder: LogFolder<'_>, table: &LogQuery, preset: Preset, start: &str) -> String {
+        let mut faults = gaps(preset, self.pattern, folder, start);
+        faults.extend(folder.outdating_footer(table).map(|query| format!("\n  UNION ALL {query}")));
+
         self.with_extent(&format!(
-            "SELECT refill, end_position, (SELECT min(message) FROM ({gaps})) AS message FROM extent"
+            "SELECT refill, end_position, (SELECT min(message) FROM ({faults})) AS message FROM extent"
         ))
     }
 
-    /// A relation with the position of the last `truncation` that has taken effect, or -1.
-    pub(crate) fn truncation(self) -> String {
-        self.with_extent("SELECT truncation FROM extent")
+    /// A relation with the `end_position`, and with the position of the last `truncation` that has taken effect, or -1.
+    pub(crate) fn extent(self) -> String {
+        self.with_extent("SELECT end_position, truncation FROM extent")
     }
 
     /// A relation with the position of an unfinished `refill`, if a column has several types in it and the previous rows.
@@ -100,16 +104,19 @@ pub(crate) fn whole_changes(state: &str, changes: &str) -> String {
 }
 
 /// A relation with a `message` if a refill `is_unfinished`, and the previous rows in `changes` are from before the table's
-/// key changed at `rekeyed_ms`. The new key could merge them.
-pub(crate) fn other_key(changes: &str, is_unfinished: &str, rekeyed_ms: i64, label: &str) -> String {
+/// `rekeying`. The new key could merge them.
+pub(crate) fn other_key(changes: &str, is_unfinished: &str, rekeying: Rekeying, label: &str) -> String {
     let message = literal(&format!(
         "{label} is being resynchronized, and its previous rows have another key. Query it again when that has ended."
     ));
+    let (place, limit) = match rekeying {
+        Rekeying::Offset(offset) => ("__offset", offset),
+        Rekeying::Time(time_ms) => ("epoch_ms(__commit_time)", time_ms),
+    };
 
     format!(
         "(SELECT {message} AS message FROM {changes}
-  HAVING epoch_ms(coalesce(arg_max(__commit_time, __offset) FILTER (__op = 't'), min(__commit_time))) < {rekeyed_ms}
-    AND {is_unfinished})"
+  HAVING coalesce(arg_max({place}, __offset) FILTER (__op = 't'), min({place})) < {limit} AND {is_unfinished})"
     )
 }
 

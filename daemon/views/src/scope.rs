@@ -5,6 +5,8 @@ use levada_table_format::FileFormat;
 
 /// The columns that a change log adds to every table.
 pub(crate) const ADDED: [&str; 3] = ["__op", "__commit_time", "__offset"];
+/// The further column of a table without a key.
+pub(crate) const OLD_ROW: &str = "__before";
 
 /// Where the records of a topic are.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +20,8 @@ pub struct LogFolder<'a> {
     /// Whether a query for the current rows of Parquet files checks that anyway. If all are gone, its view can then be created,
     /// and fails only when it is read.
     pub defers_failure: bool,
+    /// Whether the script must not open it, because its query will be [deferred](crate::Query::deferred).
+    pub is_deferred: bool,
     /// The name of the newest file that its sink is known to have completed.
     pub last_file: Option<&'a str>,
     /// Which of its records count.
@@ -73,12 +77,4 @@ pub enum Past {
     Versions,
     /// Each key with its last values, and the time of its deletion.
     WithDeleted,
-}
-
-/// DuckDB's function that reads files of this format.
-pub(crate) fn reader(format: FileFormat) -> &'static str {
-    match format {
-        FileFormat::Parquet => "read_parquet",
-        FileFormat::Json => "read_json",
-    }
 }

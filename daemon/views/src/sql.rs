@@ -42,6 +42,12 @@ pub(crate) fn list(names: &[String]) -> String {
     names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ")
 }
 
+/// A list of `names` that compares with the results of DuckDB's `lower`.
+pub(crate) fn lowercase_list(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let names: Vec<_> = names.into_iter().map(|name| literal(name.as_ref())).collect();
+    format!("list_transform([{}]::varchar[], lambda wanted: lower(wanted))", names.join(", "))
+}
+
 pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

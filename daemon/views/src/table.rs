@@ -1,333 +1,338 @@
-//! The part of a query that rebuilds a table's rows from its changes.
+//! What a query must know about a table: its present columns, and where its target has their values. Pure.
 
 use crate::{
-    FolderFormat, Past,
-    conversion::{Conversions, history_value},
-    lineage::Lineage,
-    scope::ADDED,
-    sql::{distinct, list, nulls, quoted, unused_name, with_columns},
+    Past,
+    beginning::{Beginning, UNSTORED},
+    conversion,
+    eras::{self, Era, Field},
+    scope::{ADDED, OLD_ROW},
+    sql::distinct,
 };
-use levada_connector_api::SourceOffset;
+use levada_connector_api::{Schema, SchemaType, SourceOffset};
 use levada_status::time::TablePeriods;
-use levada_table_sync::{Column, EarlierFiles, TableRecord, change::ChangeSubject, history::History};
+use levada_table_format::records::{
+    ColumnDescription, Conversion, Description, Descriptions, EarlierEvents, PastStart, StoredColumn,
+    StoredDescription, StoredSchema,
+};
+use levada_table_sync::history::History;
 use serde::Deserialize;
-use std::hash::Hasher as _;
-
-pub(crate) const AFTER_TRUNCATION: &str = "__offset > coalesce(max(__offset) FILTER (__op = 't') OVER (), -1)";
-/// The further column of a table without a key.
-const OLD_ROW: &str = "__before";
-/// PostgreSQL's ids of `json` and of its array.
-const JSON_TYPE_IDS: [u64; 2] = [114, 199];
+use std::collections::BTreeSet;
 
 /// What a query must know about a table.
 #[derive(Clone, Debug, Default)]
 pub struct LogQuery {
     /// The columns that its events have now, in their order.
-    pub(crate) columns: Vec<String>,
-    /// The columns that identify a row.
-    pub(crate) key: Vec<String>,
-    /// The key of its records, even if that is nullable.
-    pub(crate) record_key: Vec<String>,
-    earlier: EarlierFiles,
-    /// If an earlier release has stored the definition: the columns whose types have changed without a truncation.
-    pub(crate) unscanned: Option<Vec<String>>,
-    /// The columns that only earlier files have.
-    pub(crate) former: Vec<String>,
-    /// Whether earlier files have other types or another key.
-    pub(crate) is_redefined: bool,
-    may_have_other_key: bool,
-    /// When its source last noticed what may have been a change of the key, in milliseconds since the epoch.
-    pub(crate) rekeyed_ms: Option<i64>,
+    pub(crate) columns: Vec<Column>,
+    /// Whether the key of its records identifies a row.
+    pub(crate) has_key: bool,
+    /// At least one, the oldest first.
+    pub(crate) eras: Vec<Era>,
+    /// All names that its target is known to have, including those of dropped columns.
+    pub(crate) known_names: BTreeSet<String>,
+    /// The records that may have any type.
+    pub(crate) unknown_types: Option<UnknownTypes>,
+    /// How it is known that its target has those columns.
+    pub(crate) basis: Basis,
+    /// When its key has last changed.
+    pub(crate) rekeying: Option<Rekeying>,
+    /// Whether its target has rows that no resend has written again.
+    pub(crate) is_archive: bool,
     /// Whether a column has PostgreSQL's type `json`, which accepts documents that DuckDB rejects.
     pub(crate) has_json: bool,
-    /// For each column, a hash of the names and types up to it.
-    definitions: Vec<u64>,
-    /// How far back its changes fit its present definition.
-    pub(crate) lineage: Lineage,
-    /// Whether its rows lack a column of the key.
-    pub has_omitted_key: bool,
+    /// How far back its changes fit its present key and masks.
+    pub(crate) beginning: Beginning,
+    /// Whether its rows lack a column of the key, or its source has yet to find out whether the key is nullable.
+    pub has_unknown_key: bool,
+}
+
+/// A column of a [`LogQuery`].
+#[derive(Clone, Debug)]
+pub(crate) struct Column {
+    /// Its present name.
+    pub name: String,
+    /// See [`StoredColumn::identity`].
+    pub identity: u32,
+    /// The name under which DuckDB reads its present values.
+    pub stored: String,
+    /// Whether it is in the key of the records, even if that is nullable.
+    pub is_key: bool,
+    /// Every name that the descriptions have given its field.
+    pub field_names: BTreeSet<String>,
+    /// The other names under which the records before the first description may have its values.
+    pub former_names: Vec<String>,
+    /// What those records may need for the type of that description.
+    pub first_conversion: Option<Conversion>,
+    /// What the values of an earlier type may need for the present one.
+    pub conversion: Option<Conversion>,
+}
+
+/// Records whose types no description has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UnknownTypes {
+    /// All before this offset.
+    Before(i64),
+    /// Those before the last truncation that precedes this offset.
+    Superseded(i64),
+}
+
+/// What a [`LogQuery`] was built from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Basis {
+    /// The descriptions of its target, up to the one at this offset.
+    Target(i64),
+    /// Its source's offset, because nothing has been announced.
+    #[default]
+    Source,
+    /// The same, although its source has announced it. So its target may still have other names.
+    SourceAhead,
+    /// The declaration of a stream application, whose target gets a new column only with the next row.
+    Declaration,
+}
+
+/// The place of a change of the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rekeying {
+    Offset(i64),
+    /// In milliseconds since the epoch.
+    Time(i64),
 }
 
 impl LogQuery {
-    /// Reads a table's offset in a CDC source. `None` if that lacks the table's definition.
-    pub fn parse(offset: &SourceOffset) -> Option<Self> {
-        Self::of_table(&History::deserialize(offset).ok()?)
+    /// Joins a table's offset in a CDC source with what a sink's target has `stored`. If the source `was_reset`, the target
+    /// may have older records than the offset knows. `None` if neither has the table's definition.
+    pub fn of_table(offset: &SourceOffset, stored: Option<&Descriptions>, was_reset: bool) -> Option<Self> {
+        let history = History::deserialize(offset).ok()?;
+        let previous = history.previous_description();
+        let is_json = |column: &ColumnDescription| matches!(column.sql_type.as_str(), "json" | "json[]");
+        let has_json = previous.as_ref().is_some_and(|previous| previous.columns.iter().any(is_json));
+
+        let mut table = if let Some(stored) = stored.filter(|stored| stored.last_with_columns().is_some()) {
+            let mut table = Self::of(stored, was_reset)?;
+            table.basis = Basis::Target(stored.last()?.offset);
+
+            // Archiving begins without a change of the columns.
+            table.is_archive |= history.has_archive;
+            table
+        } else {
+            let is_announced = history.last_announced.version > 0;
+            let mut table = Self::of(&unstored(previous?), was_reset || is_announced)?;
+            table.basis = if is_announced { Basis::SourceAhead } else { Basis::Source };
+
+            // Releases up to 0.3.0 have not stored whether a key is nullable.
+            table.has_unknown_key |= history.previous_table()?.log.is_none();
+            table
+        };
+
+        if !table.has_key {
+            let key = history.previous_table().map(|table| table.key_names()).unwrap_or_default();
+            table.columns.iter_mut().for_each(|column| column.is_key = key.contains(&column.name.as_str()));
+        }
+        Some(Self { has_json, ..table })
     }
 
     /// The table of a stream application's results. If it `was_reset`, earlier files may have other types.
-    pub fn of_results(columns: Vec<String>, key: Vec<String>, was_reset: bool) -> Self {
-        let mut table = Self { columns, record_key: key.clone(), key, is_redefined: was_reset, ..Self::default() };
-        if was_reset {
-            table.lineage.forget();
-        }
-        table
+    pub fn of_results(columns: &[String], key: &[String], was_reset: bool) -> Self {
+        let describe =
+            |(name, number): (&String, i32)| ColumnDescription { number, name: name.clone(), ..Default::default() };
+        let columns: Vec<_> = columns.iter().zip(1..).map(describe).collect();
+        let key = columns.iter().filter(|column| key.contains(&column.name)).map(|column| column.number).collect();
+
+        let start = if was_reset { PastStart::LastTruncation } else { PastStart::First };
+        let earlier = Some(EarlierEvents { is_redefined: was_reset, start, ..EarlierEvents::default() });
+
+        let table = Self::of(&unstored(Description { columns, key, earlier, ..Description::default() }), false);
+        Self { basis: Basis::Declaration, ..table.unwrap_or_default() }
     }
 
-    /// `None` unless a migration has changed the query that applied to the table's first files.
-    pub fn of(record: &TableRecord) -> Option<Self> {
-        Self::of_table(record.migrated.as_ref()?)
-    }
+    pub(crate) fn of(descriptions: &Descriptions, was_reset: bool) -> Option<Self> {
+        let list: Vec<_> = descriptions.list.iter().filter(|stored| !stored.description.is_gone).collect();
+        let (first, last) = (*list.first()?, *list.last()?);
+        let has_key = !last.description.key.is_empty();
 
-    fn of_table(history: &History) -> Option<Self> {
-        let table = history.identity.as_ref()?;
-        let rules = table.rules.clone().unwrap_or_default();
-        let sent = table.columns.iter().filter(|column| !rules.omitted.contains(&column.number));
+        let known = first.description.earlier.as_ref().filter(|_| !descriptions.is_trimmed);
+        let earlier = known.cloned().unwrap_or_default();
+        let stored_name = |name: &String| stored_name(name, !first.description.key.is_empty());
+        let former: Vec<_> = earlier.former.iter().chain(earlier.names.values().flatten()).map(stored_name).collect();
+        let eras = eras::of(&list, &former);
 
-        let has_key = !table.row_key().is_empty();
+        let column = |stored: &StoredColumn| {
+            let first_name = first.column(stored.identity).and_then(|then| name_of(first, then));
+            let former_names = first_name.and_then(|name| earlier.names.get(name)).into_iter().flatten();
+            let fields = list.iter().filter_map(|then| then.column(stored.identity));
 
-        // Only an archive has rows that were not written again under the present names.
-        let mut earlier = history.earlier.clone();
-        if !history.has_archive {
-            earlier.names.clear();
-        }
+            Some(Column {
+                name: name_of(last, stored)?.clone(),
+                identity: stored.identity,
+                stored: eras.last()?.fields.get(&stored.identity)?.read_as.clone(),
+                is_key: last.description.key.contains(&stored.number),
+                field_names: fields.map(|then| then.field.clone()).collect(),
+                former_names: former_names.map(stored_name).collect(),
+                first_conversion: first_name.and_then(|name| earlier.conversions.get(name)).copied(),
+                conversion: conversion::to_type_of(stored),
+            })
+        };
+        let columns = last.columns.iter().map(column).collect::<Option<_>>()?;
 
-        let retyped = sent.clone().map(|column| &column.name).filter(|name| history.is_retyped_in_place(name));
-        let unscanned = table.log.is_none().then(|| retyped.cloned().collect());
+        // A rename and a change of type in one migration have not counted as a redefinition.
+        let is_redefined = earlier.is_redefined || was_reset || !earlier.names.is_empty();
+        let unknown_types = match known {
+            _ if first.offset == 0 => None,
+            Some(_) => is_redefined.then_some(UnknownTypes::Superseded(first.offset)),
+            None => Some(UnknownTypes::Before(first.offset)),
+        };
 
-        let may_have_other_key = history.is_redefined && !history.is_only_retyped;
-        let rekeyings = history.changes.iter().filter(|change| may_have_other_key && may_change_key(&change.subject));
-
-        // DuckDB ignores the case of names.
-        let is_current = |name: &str| table.columns.iter().any(|column| column.name.eq_ignore_ascii_case(name));
+        let stored_names = eras.iter().flat_map(|era| era.fields.values()).map(|field| field.read_as.clone());
         Some(Self {
-            columns: sent.map(|column| column.name.clone()).collect(),
-            key: table.row_key().into_iter().map(str::to_owned).collect(),
-            earlier,
-            unscanned,
-            record_key: table.key_names().into_iter().map(str::to_owned).collect(),
-            former: history.former.iter().filter(|name| !is_current(name)).cloned().collect(),
-            is_redefined: history.is_redefined,
-            may_have_other_key,
-            rekeyed_ms: rekeyings.map(|change| change.revision).max(),
-            has_json: table.columns.iter().any(|column| JSON_TYPE_IDS.contains(&column.type_id)),
-            definitions: definitions(&table.columns),
-            lineage: Lineage::of(history, table),
-            has_omitted_key: has_key && !table.key.is_disjoint(&rules.omitted),
+            columns,
+            has_key,
+            known_names: stored_names.chain(former).collect(),
+            eras,
+            unknown_types,
+            basis: Basis::default(),
+            rekeying: rekeyed_at(descriptions).map(Rekeying::Offset).or_else(|| unannounced_rekeying(&earlier)),
+            is_archive: last.description.is_archive,
+            has_json: false,
+            beginning: Beginning::of(descriptions, was_reset),
+            has_unknown_key: last.description.key.iter().any(|number| last.column_numbered(*number).is_none()),
         })
-    }
-
-    /// Identifies the names and types of the columns in all its files. `None` if the files differ in them.
-    pub fn definition(&self) -> Option<u64> {
-        self.definitions.last().copied().filter(|_| !self.is_redefined)
-    }
-
-    /// Notes that its folder also has files from before its source's offsets were removed, with this [`Self::definition`].
-    pub fn follow(&mut self, earlier: Option<u64>) {
-        self.is_redefined |= earlier.is_none_or(|earlier| !self.definitions.contains(&earlier));
-        self.lineage.forget();
     }
 
     /// Whether some columns identify its rows.
     pub fn has_key(&self) -> bool {
-        !self.key.is_empty()
+        self.has_key
     }
 
     /// The names of its columns.
-    pub fn columns(&self) -> &[String] {
-        &self.columns
+    pub fn columns(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().map(|column| column.name.as_str())
     }
 
-    /// Gives up those of its `periods` for which its changes do not fit its present key, masks and names.
+    /// Gives up those of its `periods` for which its changes do not fit its present key and masks.
     pub fn restrict(&self, periods: &mut TablePeriods) {
-        self.lineage.restrict(periods);
+        self.beginning.restrict(periods);
     }
 
     /// Shows no state from before this time, in milliseconds since the epoch.
     pub fn begin_at(&mut self, time_ms: i64) {
-        self.lineage.since_ms = self.lineage.since_ms.max(Some(time_ms));
+        self.beginning.since_ms = self.beginning.since_ms.max(Some(time_ms));
     }
 
     /// Why its changes cannot show this `past`, as a clause.
     pub fn obstacle(&self, past: Past) -> Option<&'static str> {
-        if self.unscanned.is_some() {
-            Some("its source has not scanned it since the upgrade")
-        } else if self.key.is_empty() && !matches!(past, Past::AsOf { .. }) {
-            Some("it has no key that identifies a row over time")
-        } else {
-            None
-        }
+        (!self.has_key && !matches!(past, Past::AsOf { .. })).then_some("it has no key that identifies a row over time")
     }
 
-    /// Whether the first query may return wrong rows, because it groups them by another key. Otherwise it returns former
-    /// columns too, or fails on types that DuckDB cannot unite.
-    pub fn is_required(&self) -> bool {
-        self.may_have_other_key
+    /// The names of its columns in a view.
+    pub(crate) fn view_names(&self) -> Vec<String> {
+        distinct(self.columns().map(str::to_owned))
     }
 
-    /// The names under which DuckDB reads its columns from a change log.
+    /// The names under which DuckDB reads their present values.
     pub(crate) fn stored_names(&self) -> Vec<String> {
-        distinct(self.columns.iter().map(|name| self.stored_name(name)))
+        self.columns.iter().map(|column| column.stored.clone()).collect()
     }
 
-    pub(crate) fn stored_name(&self, name: &str) -> String {
-        let mut added = ADDED.into_iter().chain(self.key.is_empty().then_some(OLD_ROW));
-        let is_taken = added.any(|added| added.eq_ignore_ascii_case(name.trim_end_matches('_')));
-        if is_taken { format!("{name}_") } else { name.to_owned() }
+    /// The field of a column in each era that has it, with the era's index.
+    pub(crate) fn fields(&self, column: &Column) -> impl Iterator<Item = (usize, &Field)> {
+        let identity = column.identity;
+        self.eras.iter().enumerate().filter_map(move |(index, era)| Some((index, era.fields.get(&identity)?)))
     }
 
-    /// `None` if no file can have a type that needs a conversion.
-    pub(crate) fn conversions(&self) -> Option<Conversions> {
-        let columns = self.earlier.conversions.iter().map(|(name, conversion)| (self.stored_name(name), *conversion));
-        let columns: Vec<_> = columns.collect();
-        (!columns.is_empty()).then_some(Conversions { columns, has_old_rows: self.key.is_empty() })
-    }
-
-    /// The query for its rows, given the relation of its changes.
-    pub(crate) fn current_rows(&self, changes: &str, format: FolderFormat) -> String {
-        let parts = self.parts(format);
-        if self.key.is_empty() { parts.rows_without_key(changes) } else { parts.rows_by_key(changes) }
-    }
-
-    /// The query for its rows, given a relation that has one change for each of them.
-    pub(crate) fn last_changes(&self, rows: &str, format: FolderFormat) -> String {
-        let parts = self.parts(format);
-        format!("SELECT {}\nFROM {}", parts.selected.join(", "), parts.renamed(with_columns(rows, &parts.optional)))
-    }
-
-    /// The expressions that give its columns their own names, in a relation with the stored ones.
-    pub(crate) fn selected(&self, format: FolderFormat) -> String {
-        self.parts(format).selected.join(", ")
-    }
-
-    fn parts(&self, format: FolderFormat) -> Parts {
-        let mut parts = Parts::default();
-        for (name, stored) in self.columns.iter().zip(self.stored_names()) {
-            let column = quoted(&stored);
-            let is_escaped = stored == format!("{name}_");
-            let alias = if is_escaped { quoted(name) } else { column.clone() };
-
-            let conversion = self.earlier.conversions.get(name).filter(|_| format == FolderFormat::Iceberg);
-            let value = conversion.map_or_else(|| column.clone(), |conversion| history_value(&column, *conversion));
-            parts.selected.push(if value == alias { value } else { format!("{value} AS {alias}") });
-
-            let earlier = self.earlier.names.get(name).into_iter().flatten();
-            let earlier: Vec<_> = earlier.map(|name| self.stored_name(name)).collect();
-            if !earlier.is_empty() {
-                parts.renames.push(format!("coalesce({column}, {}) AS {column}", list(&earlier)));
-            }
-
-            // Files that lack a column of the key must fail the query, which would take all their rows for one.
-            if !self.key.contains(name) || !earlier.is_empty() {
-                parts.optional.push(stored.clone());
-            }
-            parts.optional.extend(earlier);
-
-            if self.record_key.contains(name) {
-                parts.key.push(stored.clone());
-            }
-            parts.columns.push(stored);
-        }
-        parts
+    /// Whether DuckDB could misread its files if it united all of them by name.
+    pub(crate) fn has_mixed_files(&self) -> bool {
+        self.eras.len() > 1
+            || self.unknown_types.is_some()
+            || self.columns.iter().any(|column| column.first_conversion.is_some())
     }
 }
 
-fn may_change_key(subject: &ChangeSubject) -> bool {
-    use ChangeSubject::{Key, Mismatched, NameTaken, Redefined, Rejoined, Returned, Swapped};
-
-    matches!(subject, Key | Mismatched | NameTaken | Redefined | Rejoined | Returned | Swapped)
+/// The name that a change log gives the field of a column.
+fn stored_name(name: &str, has_key: bool) -> String {
+    let mut added = ADDED.into_iter().chain((!has_key).then_some(OLD_ROW));
+    let is_taken = added.any(|added| added.eq_ignore_ascii_case(name.trim_end_matches('_')));
+    if is_taken { format!("{name}_") } else { name.to_owned() }
 }
 
-/// The hashes are stored, so they must be the same in every release.
-fn definitions(columns: &[Column]) -> Vec<u64> {
-    let mut hasher = fnv::FnvHasher::default();
-    let add = |column: &Column| {
-        hasher.write(format!("{} {} {}\0", column.type_id, column.type_modifier, column.name).as_bytes());
-        hasher.finish()
+fn name_of<'a>(stored: &'a StoredDescription, column: &StoredColumn) -> Option<&'a String> {
+    let described = stored.description.columns.iter().find(|described| described.number == column.number);
+    described.map(|described| &described.name)
+}
+
+/// What a target would store if it got `description` after all its records. The types are unknown, and nothing compares them.
+fn unstored(description: Description) -> Descriptions {
+    let sent = description.columns.iter().filter(|column| !description.excluded.contains(&column.number));
+    let store = |(column, identity): (&ColumnDescription, u32)| {
+        let name = stored_name(&column.name, !description.key.is_empty());
+        let schema = StoredSchema::of(&Schema::new(SchemaType::String));
+        StoredColumn { identity, number: column.number, field: name.clone(), stored_as: name, schema }
     };
-    columns.iter().map(add).collect()
+    let columns = sent.zip(1..).map(store).collect();
+
+    let list = vec![StoredDescription { offset: UNSTORED, time_ms: 0, description, columns }];
+    Descriptions { list, ..Descriptions::default() }
 }
 
-/// The parts of a query. Columns have their stored names.
-#[derive(Default)]
-struct Parts {
-    /// The expressions of its result.
-    selected: Vec<String>,
-    columns: Vec<String>,
-    /// The key of the records.
-    key: Vec<String>,
-    /// The present and earlier columns that all files may lack.
-    optional: Vec<String>,
-    /// The expressions that give columns the values of their earlier names.
-    renames: Vec<String>,
+/// The offset of the last description whose key has other columns than the one before. A rename changes no key.
+pub fn rekeyed_at(descriptions: &Descriptions) -> Option<i64> {
+    let key = |stored: &StoredDescription| -> BTreeSet<u32> {
+        let columns = stored.description.key.iter().filter_map(|number| stored.column_numbered(*number));
+        columns.map(|column| column.identity).collect()
+    };
+
+    let newest_first = || descriptions.list.iter().rev().filter(|stored| !stored.description.is_gone);
+    let (new, _) = newest_first().zip(newest_first().skip(1)).find(|(new, old)| key(new) != key(old))?;
+    Some(new.offset)
 }
 
-impl Parts {
-    fn renamed(&self, relation: String) -> String {
-        if self.renames.is_empty() {
-            return relation;
-        }
-        format!("(SELECT * REPLACE ({}) FROM {relation})", self.renames.join(", "))
-    }
-
-    fn rows_by_key(&self, changes: &str) -> String {
-        format!(
-            "SELECT {}
-FROM {}
-QUALIFY row_number() OVER (PARTITION BY {} ORDER BY __offset DESC) = 1 AND __op <> 'd'
-    AND {AFTER_TRUNCATION}",
-            self.selected.join(", "),
-            self.renamed(with_columns(changes, &self.optional)),
-            list(&self.key)
-        )
-    }
-
-    /// Counts how often each distinct row was added and removed. It fails instead of keeping a removed row.
-    fn rows_without_key(&self, changes: &str) -> String {
-        let count = unused_name("__count", &self.optional);
-        let missing = nulls(&self.optional);
-        let columns = list(&self.columns);
-        let selected = self.selected.join(", ");
-        let images = self.renamed(self.images(&count));
-
-        format!(
-            "WITH changes AS (
-  SELECT DISTINCT ON (__offset) * FROM (
-    FROM {changes}
-    UNION ALL BY NAME SELECT {missing}, {{__op: ''}} AS {OLD_ROW} WHERE false)
-  QUALIFY {AFTER_TRUNCATION}),
-versions AS (
-  SELECT {columns}, sum({count})::bigint AS {count} FROM {images}
-  GROUP BY ALL)
-SELECT {selected} FROM (
-  SELECT * REPLACE (
-    unnest(range(if({count} >= 0, {count}, error('A removed row matches no earlier one.')))) AS {count})
-  FROM versions)"
-        )
-    }
-
-    /// The relation of the rows that `changes` add and remove, with 1 or -1 in the column `count`.
-    fn images(&self, count: &str) -> String {
-        let own = format!("SELECT {}, if(__op = 'd', -1, 1) AS {count} FROM changes", list(&self.optional));
-        let old = format!("SELECT {OLD_ROW}.*, -1 AS {count} FROM changes WHERE __op = 'u'");
-        if self.key.is_empty() {
-            return format!("(\n    {own}\n    UNION ALL BY NAME {old})");
-        }
-
-        // Up to 0.3.0, no truncation followed when a key became nullable. The updates until then have no old rows.
-        let key = list(&self.key);
-        let values: Vec<_> = self.key.iter().map(|name| format!("{} IS NOT NULL", quoted(name))).collect();
-        let is_by_key = format!("__op = 'u' AND {OLD_ROW} IS NULL AND {}", values.join(" AND "));
-        format!(
-            "(
-    {own}
-    QUALIFY lead({is_by_key}) OVER (PARTITION BY {key} ORDER BY __offset) IS NOT TRUE
-    UNION ALL BY NAME {old} AND NOT ({is_by_key}))"
-        )
+fn unannounced_rekeying(earlier: &EarlierEvents) -> Option<Rekeying> {
+    match earlier.start {
+        PastStart::TruncationAfter(time_ms) if earlier.is_redefined => Some(Rekeying::Time(time_ms)),
+        _ => None,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_table_format::FileFormat;
-    use levada_table_sync::Conversion;
+    use crate::testing::{stored, table};
+    use serde_json::{Value, json};
+
+    fn query(mut offset: Value, stored: Option<&Descriptions>) -> LogQuery {
+        let columns = json!([{"number": 1, "name": "id"}, {"number": 2, "name": "__op"}]);
+        offset["identity"] = json!({"columns": columns, "key": [1], "log": offset.get("log").unwrap_or(&json!({}))});
+        LogQuery::of_table(offset.as_object().unwrap(), stored, false).unwrap()
+    }
 
     #[test]
-    fn a_history_converts_a_time_that_has_its_earlier_type() {
-        let mut table = LogQuery { columns: vec!["at".to_owned()], ..LogQuery::default() };
-        table.earlier.conversions.insert("at".to_owned(), Conversion::Instant);
+    fn a_target_with_descriptions_decides_the_names() {
+        let renamed = [table(&[(1, "id", "int"), (2, "amount", "int")]), table(&[(1, "no", "int"), (2, "id", "int")])];
+        let table = query(json!({}), Some(&stored(renamed)));
 
-        let converts = |format| table.current_rows("log", format).contains("timezone('UTC'");
-        assert_eq!([FolderFormat::Iceberg, FolderFormat::Files(FileFormat::Parquet)].map(converts), [true, false]);
+        assert_eq!(table.view_names(), ["no", "id"]);
+        assert_eq!(table.stored_names(), ["id", "amount"]);
+        assert_eq!((table.basis, table.rekeying), (Basis::Target(10), None));
+        assert!(!table.has_mixed_files());
+    }
+
+    #[test]
+    fn without_descriptions_the_offset_of_an_earlier_release_decides() {
+        let plain = query(json!({}), None);
+        assert_eq!(plain.stored_names(), ["id", "__op_"]);
+        assert_eq!((plain.basis, plain.unknown_types), (Basis::Source, None));
+
+        let renamed = query(json!({"former": ["key"], "renames": {"key": "id"}}), None);
+        assert_eq!(renamed.columns[0].former_names, ["key"]);
+        assert_eq!(renamed.unknown_types, Some(UnknownTypes::Superseded(UNSTORED)));
+
+        assert_eq!(query(json!({"last_announced": {"version": 1}}), None).basis, Basis::SourceAhead);
+        assert!(query(json!({"log": null}), None).has_unknown_key);
+    }
+
+    #[test]
+    fn the_records_before_a_late_description_may_have_any_type() {
+        let mut descriptions = stored([table(&[(1, "id", "int")])]);
+        descriptions.list[0].offset = 5;
+
+        assert_eq!(query(json!({}), Some(&descriptions)).unknown_types, Some(UnknownTypes::Before(5)));
     }
 }

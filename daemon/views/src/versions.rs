@@ -4,9 +4,8 @@
 //! So a truncation ends a row only if the key's next change is a later `c`, or there is none.
 
 use crate::{
-    FolderFormat,
+    selection::Selection,
     sql::{list, quoted},
-    table::LogQuery,
 };
 use levada_status::time::rfc_3339;
 
@@ -39,17 +38,17 @@ pub(crate) struct Keyed {
 }
 
 impl Keyed {
-    pub(crate) fn of(table: &LogQuery, format: FolderFormat, changes: &str) -> Self {
-        let columns = table.stored_names();
-        let key: Vec<_> = table.key.iter().map(|name| table.stored_name(name)).collect();
+    /// No state from before `since_ms` is shown.
+    pub(crate) fn of(selection: &Selection, changes: &str, since_ms: Option<i64>) -> Self {
+        let Selection { columns, key, selected, .. } = selection;
         let values: Vec<_> = columns.iter().filter(|name| !key.contains(name)).map(|name| quoted(name)).collect();
 
         Self {
-            changes: with_large_values(changes, &list(&key), &values),
-            key: list(&key),
-            columns: list(&columns),
-            selected: table.selected(format),
-            since: table.lineage.since_ms.map_or_else(|| "NULL".to_owned(), instant),
+            changes: with_large_values(&selection.prepared(changes), key, &values),
+            key: list(key),
+            columns: list(columns),
+            selected: selected.join(", "),
+            since: since_ms.map_or_else(|| "NULL".to_owned(), instant),
         }
     }
 
@@ -108,7 +107,7 @@ WHERE ("levada end" > {since}) IS NOT FALSE"#
 
 /// Replaces each placeholder among the `values` of an update by its key's previous value. Few keys have one, so only those
 /// are sorted for it.
-fn with_large_values(changes: &str, key: &str, values: &[String]) -> String {
+fn with_large_values(changes: &str, key: &[String], values: &[String]) -> String {
     if values.is_empty() {
         return changes.to_owned();
     }
@@ -119,15 +118,21 @@ fn with_large_values(changes: &str, key: &str, values: &[String]) -> String {
         format!("coalesce(last_value({known} IGNORE NULLS) OVER by_key, [{value}])[1] AS {value}")
     };
 
+    // Of the columns for a key's several types, each row has only one.
+    let is_equal = |name: &String| format!("records.{0} IS NOT DISTINCT FROM levada_large.{0}", quoted(name));
+    let has_key = key.iter().map(is_equal).collect::<Vec<_>>().join(" AND ");
+    let key = list(key);
+
     let has_placeholder = values.iter().map(is_placeholder).collect::<Vec<_>>().join(" OR ");
     let kept = values.iter().map(kept).collect::<Vec<_>>().join(",\n    ");
     format!(
         "(
   WITH levada_large AS MATERIALIZED (SELECT DISTINCT {key} FROM {changes} WHERE {has_placeholder})
-  FROM {changes} ANTI JOIN levada_large USING ({key})
+  FROM {changes} AS records ANTI JOIN levada_large ON {has_key}
   UNION ALL BY NAME SELECT * REPLACE (
     {kept})
-  FROM {changes} SEMI JOIN levada_large USING ({key}) WINDOW by_key AS (PARTITION BY {key} ORDER BY __offset))"
+  FROM {changes} AS records SEMI JOIN levada_large ON {has_key}
+  WINDOW by_key AS (PARTITION BY {key} ORDER BY __offset))"
     )
 }
 

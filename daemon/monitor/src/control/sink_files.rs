@@ -301,7 +301,7 @@ async fn source_tables(monitor: &Monitor, sink: &Profile) -> Result<BTreeMap<Str
         for (partition, offset) in monitor.herder.offset_store.all(&name).await? {
             let Some(record) = TableRecord::parse(&partition, &offset) else { continue };
             let is_unread = is_change_log && awaits_read(&record, &unread);
-            let earlier = former_tables.get(&record.topic);
+            let was_reset = former_tables.contains_key(&record.topic);
             let topic = chain.route(&record.topic).unwrap_or(record.topic);
             if record.is_gone || !sink.subscribes(&topic) {
                 continue;
@@ -309,12 +309,11 @@ async fn source_tables(monitor: &Monitor, sink: &Profile) -> Result<BTreeMap<Str
 
             // A user's transform may rename or drop a column, and a router may give two tables one topic.
             let is_unchanged = sink_keeps_records && chain.keeps_records && !tables.contains_key(&topic);
-            let has_own_names =
-                |table: &LogQuery| table.columns().iter().all(|it| keeps_name(&source, &record.table, it));
-            let mut definition = LogQuery::parse(&offset).filter(|table| is_unchanged && has_own_names(table));
-            if let Some((table, earlier)) = definition.as_mut().zip(earlier) {
-                table.follow(*earlier);
-            }
+            let has_own_names = |table: &LogQuery| table.columns().all(|it| keeps_name(&source, &record.table, it));
+
+            let stored = monitor.view().status_records.descriptions_of(&sink.name, &topic);
+            let definition = LogQuery::of_table(&offset, stored.as_ref(), was_reset);
+            let definition = definition.filter(|table| is_unchanged && has_own_names(table));
 
             let contents = contents(&source, sink, definition);
             tables.insert(topic, SourceTable { source: name.clone(), name: record.table, contents, is_unread });
@@ -347,7 +346,7 @@ fn result_tables(monitor: &Monitor, sink: &Profile) -> Vec<(String, SourceTable)
             .iter()
             .filter(|(topic, output)| sink.subscribes(topic) && !output.key.is_empty())
         {
-            let definition = LogQuery::of_results(output.columns.clone(), output.key.clone(), output.first_offset > 0);
+            let definition = LogQuery::of_results(&output.columns, &output.key, output.first_offset > 0);
             let contents = match (has_same_columns, sink.declaration.rows.keeps_current_rows) {
                 (true, true) => Contents::LastChanges(definition),
                 (true, false) => Contents::Changes(definition),
@@ -384,7 +383,7 @@ fn contents(source: &Profile, sink: &Profile, definition: Option<LogQuery>) -> C
         return definition.map_or(Contents::Rows(None), Contents::LastChanges);
     }
 
-    let definition = definition.filter(|table| sink.is_change_log(Some(source)) && !table.has_omitted_key);
+    let definition = definition.filter(|table| sink.is_change_log(Some(source)) && !table.has_unknown_key);
     definition.map_or(Contents::Records, Contents::Changes)
 }
 
