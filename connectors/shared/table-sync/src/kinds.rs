@@ -43,8 +43,8 @@ levada_connector_api::declare_kinds! {
     /// the command that shows more.
     pub NOT_CURRENT = "not_current", None, WithCondition;
 
-    /// The earlier files of a table may have another key, so the usual query may not give its current rows. Use the
-    /// DuckDB query in the report, and then dismiss it. Other columns or types alone are only an event.
+    /// The earlier files of a table may have another key, so a query of your own may not give its current rows. Give that
+    /// query the new key, or use the views of `levada pipelines sql`. Then dismiss the report.
     pub QUERY_CHANGED = "query_changed", None, WithCondition, notable;
 
     /// A resynchronization would have removed more rows from a copy than [its limit](table-changes.md#the-limit-on-deletes)

@@ -200,6 +200,7 @@ async fn describe_sink(
         audit: if facts.is_retired() { None } else { audit_budget(&config) },
         forbids_repairs: preset::is(&config, AUTOMATIC_RESYNC_KEY, "false"),
         file_format: profile.as_ref().and_then(|profile| profile.file_format),
+        rekeyed_at: host.view().status_records.find_in_descriptions(name, levada_views::rekeyed_at),
         name_format: guesses::table_name_format(&config),
         subscription,
         connector: connector(host, name, profile.as_deref(), facts),

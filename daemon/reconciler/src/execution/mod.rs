@@ -13,6 +13,7 @@
 
 mod audit;
 mod closing;
+mod changed_key;
 mod command;
 mod comparison;
 mod logs;

@@ -1,6 +1,7 @@
 //! Assesses all tables of a source that may need something, and decides what is shown of them.
 
 use super::{
+    changed_key,
     command::{Command, Publication},
     logs::resumption,
     turn::Turn,
@@ -11,7 +12,6 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, Remedy};
 use levada_table_sync::{RestoreSuspicion, Review, TableRecord, kinds::FILES_MOVED};
-use levada_views::{LogQuery, changed_query_event, changed_query_note};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -92,9 +92,9 @@ impl Survey {
             let concerns_sink = with_gap.contains(&record.topic)
                 || refilled.contains(&record.table)
                 || record.awaits_repair_end
-                || record.changes.iter().any(|change| change.is_announced_rename)
-                || (record.migrated.is_some() && !logs.is_empty());
-            if concerns_sink || (record.has_changes() && needs_assessment(consumers, record, !logs.is_empty())) {
+                || (record.migrated.is_some() && !logs.is_empty())
+                || logs.iter().any(|log| log.rekeyed_at.contains_key(&record.topic));
+            if concerns_sink || (record.has_changes() && record.is_open(&pipeline.own_review(record))) {
                 survey.add(consumers, record);
             }
         }
@@ -118,35 +118,14 @@ impl Survey {
         }
 
         for log in consumers.logs(record) {
-            self.add_query(pipeline.name(), log, record, record.revision > facts.own.settled);
+            let note = changed_key::note(pipeline.name(), log, record);
+            self.log_reports.extend(note.map(|note| (log.name().to_owned(), note)));
         }
 
         if let Some(review) = settlement
             && consumers.are_known(record)
         {
             self.settlements.push((pipeline.review_name(record), review));
-        }
-    }
-
-    /// Says which query gives the rows of a table whose definition has changed.
-    fn add_query(&mut self, source: &str, log: &Sink, record: &TableRecord, is_recent: bool) {
-        let Some((query, format)) = LogQuery::of(record).zip(log.file_format) else { return };
-
-        if query.is_required() {
-            let mut note = changed_query_note(&query, &record.table, &record.topic, format);
-            let views = Remedy::levada(
-                "To get views that return the right rows, run",
-                "pipelines sql",
-                &[source],
-                &["--sink", log.name()],
-            );
-            note.remedies.insert(0, views);
-
-            if !log.dismissals.contains(&note.id()) {
-                self.log_reports.push((log.name().to_owned(), note));
-            }
-        } else if is_recent {
-            self.news.insert((log.name().to_owned(), changed_query_event(&record.table)));
         }
     }
 

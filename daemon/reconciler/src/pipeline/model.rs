@@ -161,6 +161,8 @@ pub struct Sink {
     pub forbids_repairs: bool,
     /// The format of its files, if a query can be given for it.
     pub file_format: Option<FileFormat>,
+    /// By topic, the offset in its target at which the key has last changed.
+    pub rekeyed_at: BTreeMap<String, i64>,
     /// Its pattern for the names of its tables, if it has one.
     pub name_format: Option<String>,
     /// Set once all its tasks have compared their offsets with its target. Its faults and its gaps then include what they

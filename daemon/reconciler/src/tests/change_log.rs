@@ -11,7 +11,6 @@ use levada_table_sync::{
     LogRepair::{self, Compare, Overwrite, Resync},
     Outcome, Review, Scan, Table, TableRecord, TypeRules, Verdict,
 };
-use levada_views::LogQuery;
 use std::{collections::BTreeSet, time::Duration};
 
 type Edit<T> = fn(&mut T);
@@ -106,26 +105,25 @@ fn repair(facts: &TableFacts) -> Option<LogRepair> {
 
 #[test]
 fn only_a_migration_that_keeps_keys_and_types_needs_no_truncation() {
-    let cases: [(Edit<Table>, _, bool); 12] = [
-        (widen, Some(Compare), true),
-        (|table| table.id = 2, Some(Compare), false),
-        (add_default, Some(Overwrite), false),
-        (|table| table.columns.push(column(3)), Some(Overwrite), false),
-        (|table| table.columns.push(column(4)), None, false),
-        (|table| table.columns.truncate(1), None, true),
-        (|table| table.columns[1].name.push('x'), Some(Overwrite), true),
-        (|table| table.columns[0].name.push('x'), Some(Resync), true),
-        (|table| table.key.extend([2]), Some(Resync), true),
-        (convert, Some(Resync), true),
-        (|table| table.rules.as_mut().unwrap().masks.extend([(2, 7)]), Some(Resync), false),
-        (|table| table.files.extend([(1, 2)]), None, false),
+    let cases: [(Edit<Table>, _); 12] = [
+        (widen, Some(Compare)),
+        (|table| table.id = 2, Some(Compare)),
+        (add_default, Some(Overwrite)),
+        (|table| table.columns.push(column(3)), Some(Overwrite)),
+        (|table| table.columns.push(column(4)), None),
+        (|table| table.columns.truncate(1), None),
+        (|table| table.columns[1].name.push('x'), Some(Overwrite)),
+        (|table| table.columns[0].name.push('x'), Some(Resync)),
+        (|table| table.key.extend([2]), Some(Resync)),
+        (convert, Some(Resync)),
+        (|table| table.rules.as_mut().unwrap().masks.extend([(2, 7)]), Some(Resync)),
+        (|table| table.files.extend([(1, 2)]), None),
     ];
 
-    for (index, (migration, expected, has_query)) in cases.into_iter().enumerate() {
+    for (index, (migration, expected)) in cases.into_iter().enumerate() {
         let facts = migrated(migration, false);
 
         assert_eq!(repair(&facts), expected, "{index}");
-        assert_eq!(LogQuery::of(&facts.record).is_some(), has_query, "{index}");
     }
 }
 
@@ -185,34 +183,6 @@ fn an_equal_archive_does_not_prove_that_deleted_rows_are_gone() {
     facts.record.has_archive = true;
     assert_eq!(facts.assess().report.outdated_sinks, ["lake"]);
     assert_eq!(repair(&facts), None);
-}
-
-#[test]
-fn a_table_that_is_captured_again_requires_another_query_only_with_another_key() {
-    let is_required = |keys: &[Option<i32>]| {
-        let mut histories = Histories::default().of_change_log(true);
-        for key in keys {
-            let table =
-                key.map(|key| Table { columns: vec![column(1), column(2)], key: [key].into(), ..Table::default() });
-            let tables = table.map(|table| ("t".to_owned(), ("t".to_owned(), table))).into_iter().collect();
-            histories.observe(&Scan { tables, ..Scan::default() }, &BTreeSet::new(), |_| false, 10);
-        }
-        LogQuery::parse(&histories.take_unstored()[0].1).unwrap().is_required()
-    };
-
-    assert!(!is_required(&[Some(1), None, None, Some(1)]));
-    assert!(is_required(&[Some(1), None, Some(2)]));
-    assert!(is_required(&[Some(1), Some(2), None, Some(2)]));
-}
-
-#[test]
-fn only_another_key_requires_another_query() {
-    let is_required = |migration: Edit<Table>| LogQuery::of(&migrated(migration, false).record).unwrap().is_required();
-
-    assert!(!is_required(|table| table.columns.truncate(1)));
-    assert!(!is_required(|table| table.columns[1].name.push('x')));
-    assert!(is_required(|table| table.key.extend([2])));
-    assert!(!is_required(convert));
 }
 
 #[test]

@@ -84,6 +84,11 @@ impl History {
         self.previous.as_ref().map(|previous| &previous.table).or(self.identity.as_ref())
     }
 
+    /// Whether some of its unannounced events may have another key than the last of them.
+    pub fn may_have_other_unannounced_key(&self) -> bool {
+        self.unannounced.is_redefined && !self.unannounced.is_only_retyped
+    }
+
     fn earlier_events(&self, table: &Table) -> EarlierEvents {
         let Unannounced { is_redefined, is_only_retyped, files } = &self.unannounced;
         let names = self.earlier_names(table);
