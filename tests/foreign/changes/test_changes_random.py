@@ -248,9 +248,6 @@ class Run:
         for files in self.rest.get(f"/v1/connectors/{self.sink}/files").body.get("tables", []):
             if files["table"] == f"public.{table}" and files["queries_current_rows"]:
                 query = files["query"].replace(files["folder"], files["topic"])
-        for finding in problems(self.rest, self.sink, "query_changed"):
-            if finding["diagnostic"]["table"] == f"public.{table}":
-                query = finding["diagnostic"]["remedies"][-1]["action"]["sql"]
         return query
 
     def check_rows(self, rows: Any, table: str) -> None:

@@ -25,7 +25,7 @@ from fixtures.worker.health import problems
 
 ROWS = 120
 OTHER_KEY = "its previous rows have another key"
-OUTDATED = "Run the script again"
+OUTDATED = ["Run the script again", "Print the views again"]
 UNMATCHED = "A removed row matches no earlier one"
 
 
@@ -182,12 +182,12 @@ class Run:
         command.result()
 
     def change_type(self, table: str) -> None:
-        self.tolerated.extend([OUTDATED] if table == "keyed" else [OUTDATED, UNMATCHED])
+        self.tolerated.extend(OUTDATED if table == "keyed" else [*OUTDATED, UNMATCHED])
         change = "ALTER code TYPE varchar(9)" if self.lake.is_postgres else "MODIFY code varchar(9) NOT NULL"
         self.server.sql(f"ALTER TABLE copy.{table} {change}")
 
     def change_key(self, _: str) -> None:
-        self.tolerated.extend([OTHER_KEY, OUTDATED])
+        self.tolerated.extend([OTHER_KEY, *OUTDATED])
         old = "CONSTRAINT own" if self.lake.is_postgres else "PRIMARY KEY"
         self.server.sql(f"ALTER TABLE copy.keyed DROP {old}, ADD PRIMARY KEY (id, code)")
 

@@ -77,6 +77,7 @@ class Run:
         self.columns = {"keyed": ["id", "n", "item", "code", "pad"], "keyless": ["id", "n"]}
         self.states: dict[str, State] = {}
         self.quiet_times: list[str] = []
+        self.is_retyped = False
 
         rows = ", ".join(f"({n}, 0, 'pen', {n}, 'p')" for n in range(30))
         server.sql(f"""CREATE TABLE copy.keyed (id int PRIMARY KEY, n int, item text, code int, pad text);
@@ -91,9 +92,10 @@ class Run:
         self.record()
         self.lake = Past(node, server, **SLOW_READS)
 
-    def line(self, table: str) -> str:
-        """A column that is added later is NULL in the earlier rows, and so is left out."""
-        values = ("length(pad)" if name == "pad" else name for name in self.columns[table])
+    def line(self, table: str, has_versions: bool = False) -> str:
+        """A column that is added later is NULL in the earlier rows, and so is left out. So is one of `code` and `code__1`."""
+        expressions = {"pad": "length(pad)", "code": "code, code__1" if has_versions and self.is_retyped else "code"}
+        values = (expressions.get(name, name) for name in self.columns[table])
         return f"concat_ws(' ', {', '.join(values)})"
 
     def record(self) -> str:
@@ -145,6 +147,7 @@ class Run:
 
     def retype_column(self) -> None:
         self.alter("ALTER code TYPE varchar(9)", "MODIFY code varchar(9)")
+        self.is_retyped = True
 
     def take(self, step: Callable[["Run"], None]) -> None:
         print(step.__name__, flush=True)
@@ -171,7 +174,7 @@ class Run:
                 assert is_rejected or rows == state[table], f"{table} in {sink} as of {at}"
 
             if isinstance(found["keyed"], list):
-                query = (f"SELECT {self.line('keyed')} FROM keyed "
+                query = (f"SELECT {self.line('keyed', has_versions=True)} FROM keyed "
                          f"WHERE __valid_from <= '{at}' AND (__valid_to > '{at}') IS NOT FALSE ORDER BY ALL")
                 assert self.lake.read(versions, query) == state["keyed"], f"the versions in {sink} at {at}"
 

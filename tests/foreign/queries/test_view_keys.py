@@ -149,7 +149,7 @@ def test_an_upgrade_replaces_only_the_partitioned_tables_whose_rows_have_changed
 
 @pytest.mark.long
 @pytest.mark.timeout(3600)
-def test_a_view_from_before_the_upgraded_source_has_started_is_right_or_fails(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+def test_the_files_of_0_3_0_have_only_views_of_records_until_the_upgraded_source_has_started(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     wrong = ["nullable", "zoned", "scaled"]
     pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.unused (id int PRIMARY KEY)")
     for name in ["plain", *wrong]:
@@ -166,11 +166,9 @@ def test_a_view_from_before_the_upgraded_source_has_started_is_right_or_fails(da
     lake.node.binary = levada.BINARY
     lake.node.restart()
     with lake.reader() as sql:
-        lake.compare(sql, "plain")
-        lake.compare(sql, "unused")
-        for name in wrong:
-            with pytest.raises(duckdb.Error, match="print the views again"):
-                lake.compare(sql, name)
+        assert sql.sql("SELECT count(*) FROM nullable_records").fetchall() == [(3,)]
+        with pytest.raises(duckdb.CatalogException):
+            sql.sql("FROM nullable")
 
     lake.rest.put("/connectors/shop/resume")
     lake.check("plain", *wrong)

@@ -1,7 +1,6 @@
 """The script of `GET /v1/pipelines/NAME/sql` in DuckDB: its views equal the database, also after migrations."""
 import json
 import re
-import shutil
 
 import duckdb
 import pytest
@@ -121,6 +120,10 @@ def test_the_views_of_files_and_of_a_history_equal_the_database_through_migratio
         pg.sql(MIGRATIONS)
         check()
 
+        # The column is gone from the table, so the saved view must not show its old values.
+        with pytest.raises(duckdb.Error, match="public_visits has changed its columns"):
+            sql.execute("SELECT count(seconds) FROM public_visits").fetchall()
+
         # This view was created before its table had a file.
         with pytest.raises(duckdb.Error, match="unused has received its first file"):
             sql.execute("FROM unused WHERE id = 1").fetchall()
@@ -130,20 +133,21 @@ def test_the_views_of_files_and_of_a_history_equal_the_database_through_migratio
         pg.sql("UPDATE orders SET code = 31 WHERE code = 30; DELETE FROM orders WHERE id = 2")
         eventually(lambda: in_order(sql.sql("FROM orders").to_arrow_table().to_pylist()), rows_in_database(pg)["orders"], worker)
 
+        # It outlasts a new column too, but not another type.
+        pg.sql("ALTER TABLE orders ADD note text; UPDATE orders SET code = 32 WHERE code = 31")
+        eventually(lambda: sql.execute("SELECT max(code) FROM orders").fetchall(), [(32,)], worker)
+
         pg.sql("ALTER TABLE orders ALTER code TYPE float8; UPDATE orders SET code = 0.5")
         check()
-        with pytest.raises(duckdb.Error, match="orders has received new files with other columns"):
+        with pytest.raises(duckdb.Error, match="(Print the views|Run the script) again"):
             sql.execute("FROM orders").fetchall()
 
     # The update has made the views equal already, but the new type also causes a truncation and a read of the table.
     complete = cli(daemon, "freshness", "lake", "--until", "now", "--wait", "100s")
     assert complete.returncode == 0, complete.stdout + complete.stderr
 
-    (remedy,) = (remedy["action"]["sql"] for problem in wait_for_health(worker, "lake", where=kinds)["problems"]
-                 for remedy in problem["diagnostic"]["remedies"][1:])
-    assert "\n" not in remedy
-    with duckdb.connect(config={"file_search_path": str(shutil.copytree(daemon.directory / "o'lake [1]", tmp_path / "copy"))}) as sql:
-        assert in_order(sql.sql(remedy).to_arrow_table().to_pylist()) == rows_in_database(pg)["orders"]
+    (problem,) = wait_for_health(worker, "lake", where=kinds)["problems"]
+    assert (problem["diagnostic"]["kind"]["name"], problem["diagnostic"]["table"]) == ("query_changed", "public.orders")
 
     # A sink that has written nothing shows only the tables that are empty.
     for name, idle in {"idle_files": files | {"path": "idle"}, "idle_tables": HISTORY | Warehouse(str(tmp_path / "idle")).sink_keys()}.items():
@@ -159,7 +163,7 @@ def test_the_views_of_files_and_of_a_history_equal_the_database_through_migratio
     # This sink continues the files of the first, and has no reason to write one.
     assert worker.call("DELETE", "/connectors/lake").status == 204
     create(daemon, again=files)
-    assert rows_in_views(worker, "again") == rows_in_database(pg)
+    eventually(lambda: rows_in_views(worker, "again"), rows_in_database(pg), worker)
 
     (orders,) = (one for one in worker.get("/v1/connectors/again/files").body["tables"] if one["table"] == "public.orders")
     with duckdb.connect() as sql:
