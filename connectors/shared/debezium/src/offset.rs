@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 pub use crate::{
     resync::Resync,
-    source_partition::{histories, history_partition, partition},
+    source_partition::{histories, history_partition, is_history, partition},
 };
 
 /// The progress of an incremental snapshot. It is stored in the offset, so that the snapshot resumes after a restart.

@@ -151,6 +151,18 @@ impl Refills {
         self.retain_in_step(is_captured);
     }
 
+    /// Follows a table that has kept its topic through a rename.
+    pub fn rename(&mut self, from: &str, to: &str) {
+        for limits in [&mut self.open, &mut self.requested] {
+            if let Some(limit) = limits.remove(from) {
+                limits.insert(to.to_owned(), limit);
+            }
+        }
+        if self.in_step.remove(from) {
+            self.in_step.insert(to.to_owned());
+        }
+    }
+
     /// Whether the consumers of a table wait for an end marker.
     pub fn is_open(&self, table: &str) -> bool {
         self.open.contains_key(table)

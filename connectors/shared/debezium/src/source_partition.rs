@@ -12,10 +12,15 @@ pub fn history_partition(prefix: &str, table: String) -> SourcePartition {
     partition
 }
 
-/// The histories among a source's offsets, by table name.
+/// Whether a partition is that of a table's history. If its offset is empty, it can be deleted.
+pub fn is_history(partition: &SourcePartition) -> bool {
+    partition.contains_key(TABLE_KEY)
+}
+
+/// The histories among a source's offsets, by table name. An empty offset has none.
 pub fn histories(prefix: &str, offsets: &[(SourcePartition, SourceOffset)]) -> BTreeMap<String, SourceOffset> {
     let own = |(stored, offset): &(SourcePartition, SourceOffset)| {
-        let table = stored.get(TABLE_KEY)?.as_str()?.to_owned();
+        let table = stored.get(TABLE_KEY).filter(|_| !offset.is_empty())?.as_str()?.to_owned();
         (*stored == history_partition(prefix, table.clone())).then(|| (table, offset.clone()))
     };
     offsets.iter().filter_map(own).collect()

@@ -4,10 +4,12 @@
 //! have. It also holds if a topic exists that differs only in `.` and `_`, which Kafka does not allow. A table keeps its
 //! topic for good, so the choices are stored as offsets that survive a reset. Earlier releases have stored only the
 //! tables' histories.
+//!
+//! All that gives the topic of a *name*. In a change log, a renamed table keeps another one, which its history has.
 
-use crate::{offset::partition, redaction::RETAINED};
+use crate::{offset::{histories, partition}, redaction::RETAINED};
 use levada_connector_api::{Config, Preset, SourceOffset, SourcePartition, verify::StoredOffsets};
-use levada_table_sync::{ClusterTopics, TableRecord, UsedTopics, free_topic, hashed_topic};
+use levada_table_sync::{ClusterTopics, Histories, TableRecord, UsedTopics, free_topic, hashed_topic, history::Routes};
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -40,6 +42,8 @@ struct Choice {
 struct Rules {
     /// Whether tables that want the same topic are kept apart. A mirror does that when it assigns its copies' topics.
     separates_tables: bool,
+    /// Whether a renamed table keeps its topic. A mirror follows its tables by itself.
+    keeps_topics: bool,
     /// The topics at the task's start. `None` if they are unknown, or transforms may rename the tables' topics.
     cluster: Option<ClusterTopics>,
 }
@@ -55,6 +59,7 @@ struct State {
     /// Those of the rules, and the chosen ones.
     cluster: Option<ClusterTopics>,
     unstored: BTreeSet<String>,
+    routes: Arc<Routes>,
 }
 
 impl State {
@@ -90,7 +95,7 @@ pub struct TableTopics(Arc<Mutex<State>>);
 impl TableTopics {
     /// The topics of a task with this configuration.
     pub(crate) fn new(raw: &Config) -> Self {
-        let rules = Rules { separates_tables: !Preset::Mirror.is_selected(raw), cluster: ClusterTopics::of(raw) };
+        let rules = Rules { separates_tables: !Preset::Mirror.is_selected(raw), keeps_topics: Preset::Changes.is_selected(raw), cluster: ClusterTopics::of(raw) };
         Self(Arc::new(Mutex::new(State::new(rules))))
     }
 
@@ -102,7 +107,7 @@ impl TableTopics {
     pub fn load(&self, prefix: &str, offsets: &StoredOffsets) {
         let mut choices = BTreeMap::new();
         for record in TableRecord::all(offsets).filter(|record| record.server == prefix && !record.topic.is_empty()) {
-            let topic = Arc::<str>::from(record.topic);
+            let topic = Arc::<str>::from(record.named_topic.unwrap_or(record.topic));
             choices.insert(record.table, Choice { wanted: Arc::clone(&topic), topic });
         }
 
@@ -121,9 +126,30 @@ impl TableTopics {
         for (table, choice) in choices {
             state.insert(table, choice);
         }
+
+        if state.rules.keeps_topics {
+            state.routes = Arc::clone(Histories::load(histories(prefix, offsets)).announcing(true).routes());
+        }
     }
 
-    /// The topic of a table whose name gives it the topic `wanted`.
+    /// Takes the topics of the histories. Call it whenever those may have changed.
+    pub fn follow(&self, histories: &Histories) {
+        self.state().routes = Arc::clone(histories.routes());
+    }
+
+    /// The routes of the last [`Self::follow`].
+    pub fn routes(&self) -> Arc<Routes> {
+        Arc::clone(&self.state().routes)
+    }
+
+    /// The topic for the events of a table under a name that gives it the topic `wanted`. Without the table's `id`, the name
+    /// must be its present one.
+    pub fn route(&self, id: Option<u64>, namespace: &str, name: &str, wanted: Arc<str>) -> Arc<str> {
+        let named = self.choose(namespace, name, wanted);
+        self.routes().topic(id, &format!("{namespace}.{name}"), &named).map(Arc::from).unwrap_or(named)
+    }
+
+    /// The topic of a name that gives it the topic `wanted`. A scan has this one.
     pub fn choose(&self, namespace: &str, name: &str, wanted: Arc<str>) -> Arc<str> {
         let mut state = self.state();
         let table = format!("{namespace}.{name}");

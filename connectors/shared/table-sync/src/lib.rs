@@ -40,6 +40,7 @@ pub use change::{
     LogRepair, StreamEvent, Unlogged,
     announcement_request::AnnouncementRequest,
     doubts::Doubts,
+    forget_tables::ForgetTables,
     repair_end::RepairEnd,
     restore_suspicion::{RestoreSuspicion, SuspicionKind},
 };
@@ -49,7 +50,7 @@ pub use review::{
     record::TableRecord,
     stored::{FailedAttempt, Outcome, Review, Verdict},
 };
-pub use source::topics::{ClusterTopics, UsedTopics, free_topic, hashed_topic};
+pub use source::topics::{ClusterTopics, FormerTables};
 pub use stream::{
     clock_skew::ClockSkew,
     commit_clock::CommitClock,
@@ -59,10 +60,11 @@ pub use stream::{
 };
 pub use table::{
     identity::{Column, ColumnId, ColumnRules, LogDetails, Table},
-    outline::{Outline, OutlineColumn},
+    outline::{ColumnNumbers, Outline, OutlineColumn},
     partitions::{NewFiles, ProbedFiles},
     renames::{Renames, ReportUnfilled, Unfilled},
     revision::Revision,
+    topic_names::{UsedTopics, free_topic, hashed_topic},
     type_rules::{Conversion, TypeKind, TypeRules},
     written::{Fact, Written},
 };

@@ -1,17 +1,19 @@
 //! Builds the records of announcements, and the digests that show whether one is needed.
 
+use super::numbers::Numbered;
 use crate::{absent_key::improbable_key, fingerprint::of_text, naming::Naming};
 use levada_connector_api::{Headers, Schema, SchemaType, SourceRecord, Value};
-use levada_table_format::records::{ColumnDescription, Description, StoredSchema, TableAnnouncement};
+use levada_table_format::records::{ColumnDescription, Description, MaskKind, StoredSchema, TableAnnouncement};
 use levada_table_sync::{
     Outline, OutlineColumn, Revision,
-    history::{History, announcement_rules::former_columns},
+    history::{Announced, Entry, History, announcement_rules::former_columns},
 };
 use serde_json::json;
 use std::sync::Arc;
 
-/// What a plan says about its table. `history` supplies the id and the numbers that the catalog no longer shows.
-pub(super) fn of_outline(outline: &Outline, history: Option<&History>) -> TableAnnouncement {
+/// What a plan says about its table. `history` supplies the numbers that the catalog no longer shows.
+pub(super) fn of_outline(numbered: &Numbered, history: Option<&History>) -> TableAnnouncement {
+    let outline = &numbered.outline;
     let identity = history.and_then(|history| history.identity.as_ref());
     let scanned = |name: &str| Some(identity?.columns.iter().find(|known| known.name == name)?.number);
 
@@ -36,7 +38,7 @@ pub(super) fn of_outline(outline: &Outline, history: Option<&History>) -> TableA
     };
 
     let mut description = Description {
-        id: outline.id.or(identity.map(|table| table.id)).unwrap_or(0),
+        id: numbered.numbering.id,
         schema: outline.schema.clone(),
         name: outline.name.clone(),
         family: Some(outline.family),
@@ -49,6 +51,17 @@ pub(super) fn of_outline(outline: &Outline, history: Option<&History>) -> TableA
     TableAnnouncement { row: Arc::clone(&outline.row), description }
 }
 
+/// Names the table. A plan may still have a former name after the present one was announced, which must not undo the rename.
+pub(super) fn add_name(description: &mut Description, entry: Entry<'_>, state: &Announced) {
+    if description.qualified() == entry.name {
+        description.named_topic.clone_from(&entry.history.named_topic);
+    } else if let Some((schema, name)) = &state.name {
+        description.schema.clone_from(schema);
+        description.name.clone_from(name);
+        description.named_topic.clone_from(&state.named_topic);
+    }
+}
+
 /// Adds what scans have found. Only a stream that has reached them may say `repaired_until`, which adds the former fields.
 pub(super) fn add_findings(
     description: &mut Description,
@@ -58,6 +71,10 @@ pub(super) fn add_findings(
     repaired_until: Option<Revision>,
 ) {
     description.is_archive = history.has_archive;
+    description.reused_names.clone_from(&history.names.reused);
+
+    let is_truncated = outline.columns.iter().any(|column| column.mask == Some(MaskKind::Truncation));
+    description.hides_since_ms = history.hides_since_ms.or(history.first_masked_ms.filter(|_| is_truncated));
 
     // Two names may be adjusted to the same field.
     let former = repaired_until.map(|until| former_columns(history, outline, until)).unwrap_or_default();
@@ -66,12 +83,18 @@ pub(super) fn add_findings(
 }
 
 /// The announcement of a table that is gone. No event follows it, so it has no columns.
-pub(super) fn of_gone(name: &str, history: &History, successor: Option<String>) -> TableAnnouncement {
-    let (schema, name) = name.split_once('.').unwrap_or(("", name));
+pub(super) fn of_gone(entry: Entry<'_>, state: &Announced, successor: Option<String>) -> TableAnnouncement {
+    let history = entry.history;
+    let split = || entry.name.split_once('.').unwrap_or(("", entry.name));
+    let (schema, name) = state.name.as_ref().map_or_else(split, |(schema, name)| (schema.as_str(), name.as_str()));
+
     let description = Description {
-        id: history.findings.former_id.unwrap_or(0),
+        id: state.numbering.as_ref().map(|numbering| numbering.id).or(history.findings.former_id).unwrap_or(0),
         schema: schema.to_owned(),
         name: name.to_owned(),
+        named_topic: state.named_topic.clone(),
+        reused_names: history.names.reused.clone(),
+        hides_since_ms: history.hides_since_ms,
         is_gone: true,
         is_archive: history.has_archive,
         successor,
@@ -83,14 +106,14 @@ pub(super) fn of_gone(name: &str, history: &History, successor: Option<String>) 
 
 /// The digest of what a plan says.
 pub(super) fn layout_digest(announcement: &TableAnnouncement) -> u64 {
-    let Description { id, columns, key, .. } = &announcement.description;
-    of_text(&json!([id, columns, key, StoredSchema::of(&announcement.row)]).to_string())
+    let Description { id, schema, name, named_topic, columns, key, .. } = &announcement.description;
+    of_text(&json!([id, schema, name, named_topic, columns, key, StoredSchema::of(&announcement.row)]).to_string())
 }
 
 /// The digest of what scans have found.
 pub(super) fn scan_digest(description: &Description) -> u64 {
-    let Description { is_archive, former_fields, successor, .. } = description;
-    of_text(&json!([is_archive, former_fields, successor]).to_string())
+    let Description { is_archive, former_fields, successor, reused_names, hides_since_ms, .. } = description;
+    of_text(&json!([is_archive, former_fields, successor, reused_names, hides_since_ms]).to_string())
 }
 
 /// The digest of a table's row filter. No record may have it, because the literals can be values that a mask or an exclusion

@@ -10,7 +10,7 @@ use levada_table_format::{
     calls::Marking,
     records::{Family, HoldEnd, RefillMark, TableAnnouncement},
 };
-use levada_table_sync::{AnnouncementRequest, Column, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table};
+use levada_table_sync::{AnnouncementRequest, Column, ColumnNumbers, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -45,7 +45,21 @@ fn outline(name: &str, table: &Table) -> Outline {
         key_schema: Some(Arc::new(Schema::structure([("id", Arc::clone(&number))]))),
         row_key: Some(Fact::Key(["id".to_owned()].into())),
         columns: table.columns.iter().map(column).collect(),
+        streamed: None,
+        catalog: Some(ColumnNumbers::of(table)),
+        earlier_types: [((0, 0), ("integer".to_owned(), Schema::clone(&number)))].into(),
     }
+}
+
+/// The same table with another type in its second column.
+fn converted(table: &Table) -> Table {
+    let mut converted = Table { files: [(table.id, 2)].into(), ..table.clone() };
+    converted.columns[1].type_id = 1700;
+    converted
+}
+
+fn texts(records: Vec<SourceRecord>) -> Option<String> {
+    (!records.is_empty()).then(|| records.into_iter().map(text).collect::<Vec<_>>().join(", "))
 }
 
 /// A record as its table, its fields, and what else it says.
@@ -63,6 +77,9 @@ fn text(record: SourceRecord) -> String {
     words.extend(description.former_fields.iter().map(|field| format!("-{field}")));
     words.extend(description.is_gone.then(|| "gone".to_owned()));
     words.extend(description.successor);
+    words.extend(description.named_topic.map(|topic| format!("not {topic}")));
+    words.extend(description.earlier.map(|_| "previous".to_owned()));
+    words.extend((description.id > 1 << 32).then(|| "renumbered".to_owned()));
     words.extend(RefillMark::of(&record.headers).map(|_| "begin".to_owned()));
     words.join(" ")
 }
@@ -82,6 +99,7 @@ struct Source {
     offsets: BTreeMap<String, serde_json::Map<String, serde_json::Value>>,
     catalog: BTreeMap<String, Table>,
     reading: Reading,
+    keeps_topics: bool,
 }
 
 impl Source {
@@ -93,6 +111,7 @@ impl Source {
             offsets: BTreeMap::new(),
             catalog: BTreeMap::new(),
             reading: Reading::Done,
+            keeps_topics: true,
         };
         source.scan(&[("t", table(1, columns))]);
         source.restart();
@@ -102,12 +121,13 @@ impl Source {
     /// A source that has announced the table `t`.
     fn with(columns: &[&str]) -> Self {
         let mut source = Self::upgraded(columns);
-        source.announcer.before_read(&source.histories, &outline("t", &table(1, columns)), Reading::First).unwrap();
+        let records = source.announcer.before_read(&source.histories, &outline("t", &table(1, columns)), Reading::First);
+        assert_eq!(records.len(), 1);
         source
     }
 
     fn restart(&mut self) {
-        self.histories.store_announced(self.announcer.take_unstored());
+        self.histories.store_announced(self.announcer.take_unstored(), 1);
         self.offsets.extend(self.histories.take_unstored());
         self.histories = Histories::load(self.offsets.clone()).of_change_log(true).announcing(true);
         self.announcer = announcer(Marking::Announcements);
@@ -123,12 +143,26 @@ impl Source {
         let tables = self.catalog.iter().map(|(name, it)| (format!("s.{name}"), (format!("p.s.{name}"), it.clone())));
         let scan = Scan { tables: tables.collect(), resyncs_new: true, ..Scan::default() };
 
+        let approved = if self.keeps_topics { self.histories.kept_topics(&scan) } else { BTreeSet::new() };
+
+        self.histories.set_announced(self.announcer.is_enabled());
         self.histories.begin_scan();
+        self.histories.follow_names(&scan, &approved);
         self.histories.observe(&scan, &BTreeSet::new(), |_| true, 1);
     }
 
     fn change(&mut self, table: &Table) -> Option<String> {
-        self.announcer.before_change(&self.histories, &outline("t", table), self.reading).map(text)
+        texts(self.announcer.before_change(&self.histories, &outline("t", table), self.reading))
+    }
+
+    /// A change of the table `t` in a stream that gives only these names.
+    fn unnumbered_change(&mut self, names: &[&str]) -> Option<String> {
+        let present = &self.catalog["t"];
+        let mut outline = outline("t", &table(1, names));
+        outline.streamed = Some(names.iter().map(|name| (*name).to_owned()).collect());
+        outline.catalog = Some(ColumnNumbers::of(present));
+
+        texts(self.announcer.before_change(&self.histories, &outline, self.reading))
     }
 
     /// The records of a stream that has reached the last scan.
@@ -136,7 +170,8 @@ impl Source {
         let mut records = Vec::new();
         for due in self.announcer.due(&self.histories, usize::MAX, |_, _| self.reading) {
             let name = due.name.trim_start_matches("s.");
-            let outline = self.catalog.get(name).map(|table| outline(name, table));
+            let topic = self.histories.get(&due.name).unwrap().topic.as_str();
+            let outline = self.catalog.get(name).map(|table| Outline { topic: topic.into(), ..outline(name, table) });
             records.extend(self.announcer.reached(&self.histories, due, outline.as_ref()));
         }
 
@@ -165,7 +200,7 @@ fn an_upgrade_announces_nothing_until_a_table_changes() {
     }
 
     source.scan(&[("t", table(1, &["id", "a", "b"])), ("new", table(2, &["id"]))]);
-    assert_eq!(source.idle(), ["new id", "t id a b"]);
+    assert_eq!(source.idle(), ["new id", "t id a previous", "t id a b"]);
 
     source.restart();
     assert_eq!(source.change(&table(1, &["id", "a", "b"])), None);
@@ -186,10 +221,10 @@ fn a_table_is_unwritten_until_its_first_event() {
 
 #[test]
 fn a_repeated_request_gets_one_announcement() {
-    for (mut source, version) in [(Source::with(&["id"]), 1), (Source::upgraded(&["id"]), 0)] {
+    for (mut source, version, first) in [(Source::with(&["id"]), 1, &["t id"][..]), (Source::upgraded(&["id"]), 0, &["t id previous", "t id"])] {
         assert!(source.idle().is_empty());
 
-        for expected in [&["t id"][..], &[]] {
+        for expected in [first, &[]] {
             source.announcer.request(&source.histories, AnnouncementRequest { table: "s.t".to_owned(), version });
             assert_eq!(source.idle(), expected);
             source.restart();
@@ -206,7 +241,7 @@ fn a_change_among_older_workers_is_announced_once_that_is_allowed() {
     assert!(source.idle().is_empty());
 
     source.restart();
-    assert_eq!(source.idle(), ["t id a"]);
+    assert_eq!(source.idle(), ["t id a previous", "t id a"]);
 }
 
 #[test]
@@ -217,7 +252,7 @@ fn a_former_field_is_named_only_once_the_stream_has_reached_its_scan() {
 
     let overtaken = source.announcer.due(&source.histories, 1, |_, _| Reading::Done).remove(0);
     assert_eq!(source.change(&table(1, &["id", "a"])).unwrap(), "t id a");
-    assert!(source.announcer.reached(&source.histories, overtaken, None).is_none());
+    assert!(source.announcer.reached(&source.histories, overtaken, None).is_empty());
 
     assert_eq!(source.change(&table(1, &["id"])).unwrap(), "t id");
     assert_eq!(source.idle(), ["t id -a"]);
@@ -239,7 +274,7 @@ fn a_swap_is_held_from_its_first_change_until_its_truncation() {
         assert!(source.end_repair(source.revision()).is_empty());
 
         let announcement = source.announcer.before_resync(&source.histories, &outline("t", &swapped));
-        assert_eq!(announcement.map(text).unwrap(), "t id");
+        assert_eq!(texts(announcement).unwrap(), "t id");
 
         source.reading = Reading::Done;
         assert!(source.end_repair(source.revision()).is_empty());
@@ -247,16 +282,16 @@ fn a_swap_is_held_from_its_first_change_until_its_truncation() {
 }
 
 #[test]
-fn a_renamed_column_is_held_until_a_signal_that_knows_its_change() {
-    let renamed = table(1, &["id", "b"]);
+fn a_converted_column_is_held_until_a_signal_that_knows_its_change() {
+    let retyped = converted(&table(1, &["id", "a"]));
     let mut source = Source::with(&["id", "a"]);
     let before = source.revision();
 
-    assert_eq!(source.change(&renamed).unwrap(), "t id b begin");
+    assert_eq!(source.change(&retyped).unwrap(), "t id a begin");
     assert!(source.end_repair(before).is_empty());
 
-    source.scan(&[("t", renamed)]);
-    assert_eq!(source.idle(), ["t id b -a"]);
+    source.scan(&[("t", retyped)]);
+    assert!(source.idle().is_empty());
 
     source.restart();
     assert!(source.histories.get("s.t").unwrap().awaits_repair_end);
@@ -286,7 +321,7 @@ fn a_changed_row_filter_is_announced_without_its_literals() {
         source.scan(&[("t", filtered.clone())]);
 
         let due = source.announcer.due(&source.histories, 1, |_, _| Reading::Done).remove(0);
-        let record = source.announcer.reached(&source.histories, due, Some(&outline("t", &filtered))).unwrap();
+        let record = source.announcer.reached(&source.histories, due, Some(&outline("t", &filtered))).remove(0);
         assert!(source.idle().is_empty());
         format!("{:?}", record.headers)
     };
@@ -297,9 +332,7 @@ fn a_changed_row_filter_is_announced_without_its_literals() {
 #[test]
 fn a_truncation_in_a_backlog_does_not_cancel_the_hold_of_a_later_change() {
     let old = table(1, &["id", "a"]);
-    let mut converted = old.clone();
-    converted.columns[1].type_id = 1700;
-    converted.files = [(1, 2)].into();
+    let converted = converted(&old);
 
     let mut source = Source::with(&["id", "a"]);
     source.scan(&[("t", converted.clone())]);
@@ -307,7 +340,7 @@ fn a_truncation_in_a_backlog_does_not_cancel_the_hold_of_a_later_change() {
 
     let plan = outline("t", &old);
     let histories = &source.histories;
-    assert!(source.announcer.before_change(histories, &plan, Reading::Done).is_none());
+    assert!(source.announcer.before_change(histories, &plan, Reading::Done).is_empty());
     source.announcer.truncated(&source.histories, "s.t");
     assert!(source.announcer.is_unchecked(&plan.topic, &plan.row));
 
@@ -321,23 +354,23 @@ fn a_truncation_in_a_backlog_does_not_cancel_the_hold_of_a_later_change() {
 
 #[test]
 fn a_fault_of_a_table_without_an_outline_is_marked_at_its_next_change() {
-    let renamed = table(1, &["id", "b"]);
+    let retyped = converted(&table(1, &["id", "a"]));
     let mut source = Source::with(&["id", "a"]);
-    source.scan(&[("t", renamed.clone())]);
+    source.scan(&[("t", retyped.clone())]);
 
     let due = source.announcer.due(&source.histories, 1, |_, _| Reading::Done).remove(0);
-    assert!(source.announcer.reached(&source.histories, due, None).is_none());
+    assert!(source.announcer.reached(&source.histories, due, None).is_empty());
     assert!(!source.announcer.has_work(&source.histories));
 
     source.restart();
-    assert_eq!(source.change(&renamed).unwrap(), "t id b -a begin");
+    assert_eq!(source.change(&retyped).unwrap(), "t id a begin");
 }
 
 #[test]
 fn a_table_that_goes_while_it_is_held_stays_so_until_a_signal_that_knows_that() {
     let awaits_end = |source: &Source| source.histories.get("s.t").unwrap().awaits_repair_end;
     let mut source = Source::with(&["id", "a"]);
-    assert_eq!(source.change(&table(1, &["id", "b"])).unwrap(), "t id b begin");
+    assert_eq!(source.change(&converted(&table(1, &["id", "a"]))).unwrap(), "t id a begin");
     let before = source.revision();
 
     source.scan(&[]);
@@ -356,7 +389,7 @@ fn a_table_that_goes_while_it_is_held_stays_so_until_a_signal_that_knows_that() 
 #[test]
 fn a_hold_ends_by_itself_if_the_next_scan_finds_nothing_to_repair() {
     let mut source = Source::with(&["id", "a"]);
-    assert_eq!(source.change(&table(1, &["id", "b"])).unwrap(), "t id b begin");
+    assert_eq!(source.change(&converted(&table(1, &["id", "a"]))).unwrap(), "t id a begin");
     assert!(source.idle().is_empty());
 
     source.restart();
@@ -373,21 +406,67 @@ fn neither_a_new_column_of_a_keyed_table_nor_a_first_read_is_held() {
     assert_eq!(source.idle(), ["t id a"]);
 
     source.reading = Reading::First;
-    assert_eq!(source.change(&table(1, &["id", "b"])).unwrap(), "t id b");
+    assert_eq!(source.change(&converted(&table(1, &["id", "b"]))).unwrap(), "t id b");
 }
 
 #[test]
-fn a_successor_is_named_once_it_has_all_rows() {
-    let mut source = Source::with(&["id"]);
-    source.reading = Reading::Awaited;
+fn a_table_that_cannot_keep_its_topic_names_its_successor() {
+    let mut source = Source { keeps_topics: false, ..Source::with(&["id"]) };
 
     source.scan(&[("u", table(1, &["id"]))]);
-    assert_eq!(source.idle(), ["t gone"]);
-
-    source.restart();
-    source.reading = Reading::Done;
     assert_eq!(source.idle(), ["t gone p.s.u", "u id"]);
     assert!(source.idle().is_empty());
+}
+
+#[test]
+fn a_renamed_table_is_announced_in_its_topic_and_an_old_plan_does_not_undo_that() {
+    let mut source = Source::with(&["id"]);
+    source.scan(&[("u", table(1, &["id"]))]);
+    assert_eq!(source.change(&table(1, &["id"])), None);
+
+    assert_eq!(source.idle(), ["u id not p.s.u"]);
+    source.restart();
+    assert_eq!(source.change(&table(1, &["id"])), None);
+    assert!(source.idle().is_empty());
+}
+
+#[test]
+fn a_renamed_column_is_neither_held_nor_a_former_field() {
+    for is_scan_first in [false, true] {
+        let renamed = table(1, &["id", "b"]);
+        let mut source = Source::with(&["id", "a"]);
+        if is_scan_first {
+            source.scan(&[("t", renamed.clone())]);
+            assert_eq!(source.unnumbered_change(&["id", "a"]), None);
+        }
+        assert_eq!(source.change(&renamed).unwrap(), "t id b");
+
+        source.scan(&[("t", renamed)]);
+        assert!(source.idle().is_empty());
+        assert!(source.announcer.vouches_for(&source.histories, "s.t"));
+    }
+}
+
+#[test]
+fn the_first_rename_after_an_upgrade_follows_the_previous_table() {
+    let mut source = Source::upgraded(&["id", "a", "dropped"]);
+    source.scan(&[("u", table(1, &["id", "b"]))]);
+    source.restart();
+
+    assert_eq!(source.idle(), ["t id a dropped previous", "u id b -dropped not p.s.u"]);
+}
+
+#[test]
+fn uncertain_numbers_get_another_id_and_a_resynchronization() {
+    let mut source = Source::with(&["id", "a"]);
+    source.scan(&[("t", table(1, &["id", "", "b"]))]);
+
+    assert_eq!(source.unnumbered_change(&["id", "x"]).unwrap(), "t id x renumbered begin");
+    assert_eq!(source.unnumbered_change(&["id", "x"]), None);
+
+    source.restart();
+    let repair = source.histories.get("s.t").unwrap().changes.last().unwrap().log_repair;
+    assert_eq!(repair, Some(levada_table_sync::LogRepair::Resync));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::{
 use levada_connector_api::{Diagnostic, TaskSignal};
 use levada_table_format::records::DeleteLimit;
 use levada_table_sync::{
-    AnnouncementRequest, LogRepair, RepairEnd, RestoreSuspicion, Resumption,
+    AnnouncementRequest, ForgetTables, LogRepair, RepairEnd, RestoreSuspicion, Resumption,
     source::{Copies, Resync as CopyResync},
 };
 use std::collections::{BTreeMap, VecDeque};
@@ -60,6 +60,11 @@ pub enum SignalEffect {
     EndRepair(RepairEnd),
     /// Pass this to the source's `Announcer`.
     Announce(AnnouncementRequest),
+    /// Pass this to the source's `Announcer`.
+    Forget(ForgetTables),
+    /// Give these tables the topics of their names, if those are free. A user has requested their rows, whose
+    /// [`Self::ReplaceRows`] follows.
+    ReturnToNamedTopics(Vec<String>),
     /// Write to the log.
     Inform(String),
     /// Add to the task's warnings.
@@ -179,6 +184,7 @@ impl SignalExecutor {
             Signal::SuspectRestore(suspicion) => SignalEffect::SuspectRestore(suspicion),
             Signal::EndRepair(end) => SignalEffect::EndRepair(end),
             Signal::Announce(request) => SignalEffect::Announce(request),
+            Signal::Forget(tables) => SignalEffect::Forget(tables),
             Signal::Log(text) => SignalEffect::Inform(format!("signal: {text}")),
         })
     }
@@ -243,6 +249,11 @@ impl SignalExecutor {
         } else if is_resync && config.resyncs_new_tables() && signal.request.log_repair != Some(LogRepair::Overwrite) {
             // No repair reaches a log of changes, so only a truncation removes the rows that a table has lost.
             let confirmation = signal.request.confirmation.as_ref();
+            if confirmation.is_some() {
+                let tables = resolved.tables.iter().map(|request| request.table.clone());
+                self.effects.push_back(SignalEffect::ReturnToNamedTopics(tables.collect()));
+            }
+
             let with_limit = |request: TableRequest| {
                 let limit = confirmation.map(|confirmation| confirmation.limit(&request.table));
                 (request.table, limit.unwrap_or_default())

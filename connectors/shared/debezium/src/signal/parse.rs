@@ -1,7 +1,7 @@
 //! Parses signals, such as the rows of the signal table.
 
 use levada_table_sync::{
-    AnnouncementRequest, LogRepair, RepairEnd, RestoreSuspicion, SuspicionKind, target::Confirmation,
+    AnnouncementRequest, ForgetTables, LogRepair, RepairEnd, RestoreSuspicion, SuspicionKind, target::Confirmation,
 };
 use serde_json::{Value, json};
 
@@ -176,6 +176,8 @@ pub enum Signal {
     EndRepair(RepairEnd),
     /// Announce an empty table again.
     Announce(AnnouncementRequest),
+    /// Delete the offsets of dropped tables.
+    Forget(ForgetTables),
 }
 
 impl Signal {
@@ -217,6 +219,7 @@ impl Signal {
             AnnouncementRequest::SIGNAL_TYPE => {
                 Self::Announce(AnnouncementRequest::of(&data).ok_or("it needs a table and a version")?)
             }
+            ForgetTables::SIGNAL_TYPE => Self::Forget(ForgetTables::of(&data).ok_or("it needs a list of topics")?),
             "levada-scan" => Self::Scan(data.get("position").and_then(Value::as_u64).unwrap_or(0)),
             "stop-snapshot" => Self::Stop(names(&data)),
             "repair" => Self::Repair(Repair::parse(&data).ok_or("it needs a data-collection and a list of keys")?),

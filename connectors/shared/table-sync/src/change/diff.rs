@@ -125,6 +125,22 @@ pub(crate) fn suspect_rewrite(before: &Table, after: &Table) -> Option<Change> {
     }
 }
 
+/// Distinguishes a conversion that keeps its type from maintenance, for a copy that is compared after either.
+pub(crate) fn possible_conversion(before: &Table, after: &Table) -> Option<Change> {
+    let is_altered = |new: &Column| {
+        before.column(new.number).is_some_and(|old| old.kind() == new.kind())
+            && before.column_versions.get(&new.number) != after.column_versions.get(&new.number)
+    };
+
+    // Releases up to 0.6.0 have stored no versions for such a source.
+    if before.column_versions.is_empty() || !before.is_rewritten_in(after) || !after.columns.iter().any(is_altered) {
+        return None;
+    }
+
+    let text = "an ALTER TABLE may have converted its values";
+    Some(Change::new(Possible, ChangeSubject::Converted, text).unless_empty(after.id))
+}
+
 /// The changes for which only a change log needs the rows again.
 pub(crate) fn log_changes(before: &Table, after: &Table, types: TypeRules) -> Vec<Change> {
     let mut changes = Vec::new();

@@ -70,6 +70,8 @@ pub(crate) fn converts_key(before: &Table, after: &Table) -> bool {
 pub(crate) fn supersedes(new: &Change, old: &Change) -> bool {
     let severity = |change: &Change| (change.log_repair.is_none(), change.log_repair);
     let keeps_exposure = new.exposes_rows || !old.exposes_rows;
+    let keeps_copies = old.is_announced_rename || !new.is_announced_rename;
 
-    (&old.subject, old.certainty) == (&new.subject, new.certainty) && severity(new) >= severity(old) && keeps_exposure
+    let is_same = (&old.subject, old.certainty) == (&new.subject, new.certainty);
+    is_same && severity(new) >= severity(old) && keeps_exposure && keeps_copies
 }

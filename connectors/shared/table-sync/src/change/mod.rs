@@ -4,6 +4,7 @@ pub(crate) mod announcement_request;
 pub(crate) mod diff;
 pub(crate) mod doubts;
 pub(crate) mod earlier_files;
+pub(crate) mod forget_tables;
 pub(crate) mod log_repair;
 mod model;
 pub(crate) mod repair_end;

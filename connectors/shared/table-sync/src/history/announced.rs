@@ -1,9 +1,9 @@
-//! What a table's history stores about its announcements. Both types are stored formats.
+//! What a table's history stores about its announcements. The types are stored formats.
 //!
 //! A scan only counts what has to be announced, because it has no place among the records. The stream writes the
 //! announcement, and stores the counts that it has covered. Earlier releases store neither, so an upgrade finds nothing due.
 
-use crate::table::revision::Revision;
+use crate::table::{outline::ColumnNumbers, revision::Revision};
 use levada_table_format::{is_default, records::StoredSchema};
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use serde_json::Value;
@@ -21,6 +21,12 @@ pub struct Findings {
     /// While no table has its name, the id of the last one.
     #[serde(skip_serializing_if = "is_default")]
     pub former_id: Option<u64>,
+    /// How often another server has had the table's id for other columns.
+    #[serde(skip_serializing_if = "is_default")]
+    pub divergences: u32,
+    /// Whether its topic may have events from before its first announcement.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_inherited: bool,
 }
 
 impl Findings {
@@ -56,7 +62,7 @@ pub struct Announced {
     /// Whether one of those has got no mark `begin`, because the table could not be described then.
     #[serde(skip_serializing_if = "is_default")]
     pub lacks_mark: bool,
-    /// Whether a further announcement may follow without a scan: with former fields, or with a successor.
+    /// Whether a further announcement may follow without a scan: with the former fields of a repaired table.
     #[serde(skip_serializing_if = "is_default")]
     pub is_partial: bool,
     /// Whether the worker has sent an [`AnnouncementRequest`](crate::AnnouncementRequest) that is still open.
@@ -78,6 +84,37 @@ pub struct Announced {
     /// The schema of the last key, for the records that are written without a plan of the table.
     #[serde(skip_serializing_if = "is_default")]
     pub key: Option<StoredSchema>,
+    /// The schema and the name of the table in the last announcement.
+    #[serde(skip_serializing_if = "is_default")]
+    pub name: Option<(String, String)>,
+    /// The topic of that name, if it is another one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub named_topic: Option<String>,
+    /// How the columns of the last events are numbered.
+    #[serde(skip_serializing_if = "is_default")]
+    pub numbering: Option<Numbering>,
+    /// How often those numbers have become uncertain. The table is resynchronized each time.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lost_numberings: u32,
+}
+
+/// What the numbers in a topic's last description mean.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Numbering {
+    /// The database's id of the table.
+    pub table: u64,
+    /// The description's id. It is the table's, until the numbers cannot be compared with earlier ones.
+    pub id: u64,
+    /// The last columns whose numbers were certain, if the stream does not give the numbers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub columns: Option<ColumnNumbers>,
+    /// A digest of the stream's columns, while their numbers are guessed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub guess: Option<u64>,
+    /// The [`Findings::divergences`] that the id accounts for.
+    #[serde(skip_serializing_if = "is_default")]
+    pub divergences: u32,
 }
 
 impl Announced {

@@ -25,6 +25,11 @@ fn needs_begin(subject: &ChangeSubject, has_key: bool) -> bool {
     }
 }
 
+/// Whether the sinks that follow announcements are wrong after this change.
+fn needs_repair(change: &Change) -> bool {
+    change.certainty >= Likely && !change.is_announced_rename
+}
+
 /// Whether a scan that has found `table` and these `changes` shows the topic of `known` to be wrong.
 pub(super) fn is_scan_fault(known: &History, table: &Table, changes: &[Change]) -> bool {
     // A source that reads the new table by itself records no change for it.
@@ -32,7 +37,7 @@ pub(super) fn is_scan_fault(known: &History, table: &Table, changes: &[Change]) 
     let replacement =
         if known.is_gone { Some(ChangeSubject::Returned) } else { is_swapped.then_some(ChangeSubject::Swapped) };
 
-    let likely = changes.iter().filter(|change| change.certainty >= Likely).map(|change| &change.subject);
+    let likely = changes.iter().filter(|change| needs_repair(change)).map(|change| &change.subject);
     likely.chain(&replacement).any(|subject| needs_begin(subject, !table.row_key().is_empty()))
 }
 
@@ -121,12 +126,12 @@ pub fn says_all(history: &History, outline: &Outline) -> bool {
             && outline.columns.iter().all(has_column)
             && outline.row_key.as_ref().is_some_and(|key| key.holds_for(table))
     };
-    history.former.is_empty() && history.identity.as_ref().is_some_and(is_same)
+    history.former.is_subset(&history.announced_renames) && history.identity.as_ref().is_some_and(is_same)
 }
 
 /// The changes after a revision that need a repair.
 fn unrepaired(history: &History, repaired_until: Revision) -> impl Iterator<Item = &Change> {
-    history.changes.iter().filter(move |change| change.certainty >= Likely && change.revision > repaired_until)
+    history.changes.iter().filter(move |change| needs_repair(change) && change.revision > repaired_until)
 }
 
 /// Whether no change after this revision needs a repair.
@@ -138,9 +143,8 @@ pub fn is_repaired(history: &History, repaired_until: Revision) -> bool {
 pub fn former_columns(history: &History, outline: &Outline, repaired_until: Revision) -> Vec<String> {
     let Some(table) = &history.identity else { return Vec::new() };
 
-    // The first partition may be archived before its rows are sent under a column's new name.
-    let awaits_rows =
-        unrepaired(history, repaired_until).any(|change| matches!(change.subject, ChangeSubject::RenamedColumn(_)));
+    // The rows have yet to be sent under a column's new name, and the first partition may be archived before that.
+    let awaits_rows = has_unannounced_rename(history, repaired_until);
     if history.has_archive || awaits_rows {
         return Vec::new();
     }
@@ -150,11 +154,11 @@ pub fn former_columns(history: &History, outline: &Outline, repaired_until: Revi
         let scanned = table.columns.iter().map(|column| &column.name).chain(&history.announced);
         scanned.chain(outline.columns.iter().map(|column| &column.name))
     };
-    history.former.iter().filter(|name| !used().any(|other| other.eq_ignore_ascii_case(name))).cloned().collect()
+    let dropped = history.former.difference(&history.announced_renames);
+    dropped.filter(|name| !used().any(|other| other.eq_ignore_ascii_case(name))).cloned().collect()
 }
 
-/// Whether the copies of a gone table may be emptied. That must hit no rows that the source lacks (invariant 15).
-pub fn may_have_successor(history: &History) -> bool {
-    let keeps_rows = history.has_archive || history.inherited_at.is_some() || history.doubts().is_open();
-    history.renamed_to.is_some() && !keeps_rows
+/// Whether a column was renamed after this revision, and all sinks need its values again.
+pub fn has_unannounced_rename(history: &History, repaired_until: Revision) -> bool {
+    unrepaired(history, repaired_until).any(|change| matches!(change.subject, ChangeSubject::RenamedColumn(_)))
 }

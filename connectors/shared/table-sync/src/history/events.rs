@@ -26,6 +26,16 @@ impl History {
 
     /// Whether `table` has a mask, an exclusion or a row filter that the earlier events of this name may lack.
     pub(super) fn is_hidden_further_in(&self, table: &Table) -> bool {
+        // An omitted column is not among a table's columns.
+        let mut omitted = table.rules.iter().flat_map(|rules| &rules.omitted);
+        let before = self.identity.as_ref().filter(|before| before.rules.is_some() && before.id == table.id);
+
+        self.is_masked_further_in(table)
+            || before.is_some_and(|before| omitted.any(|number| before.column(*number).is_some()))
+    }
+
+    /// The same without exclusions, which a description shows by itself.
+    pub(super) fn is_masked_further_in(&self, table: &Table) -> bool {
         if self.is_narrowed_in(table) {
             return true;
         }
@@ -37,13 +47,17 @@ impl History {
             return self.is_gone && masked.next().is_some();
         };
 
-        // An omitted column is not among a table's columns.
-        let mut omitted = table.rules.iter().flat_map(|rules| &rules.omitted);
-        if before.id == table.id && omitted.any(|number| before.column(*number).is_some()) {
-            return true;
-        }
-
         masked.any(|new| is_remasked(before, table, new) || self.former.contains(&new.name))
+    }
+
+    /// Whether the rules hide the same of its renamed `table` as before. Otherwise that table must begin in a topic without
+    /// the earlier values (invariant 16).
+    pub(super) fn has_rules_of(&self, table: &Table) -> bool {
+        let Some(before) = &self.identity else { return false };
+
+        let keeps_mask =
+            |new: &Column| before.column(new.number).is_none_or(|old| before.mask_of(old) == table.mask_of(new));
+        table.columns.iter().all(keeps_mask) && !self.is_hidden_further_in(table)
     }
 
     /// Takes a truncation, and returns whether that changes anything.

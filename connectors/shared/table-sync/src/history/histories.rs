@@ -1,26 +1,27 @@
 //! Compares each scan with the histories of a source's tables, and records what has changed.
 
 use super::{
-    Continuity, History, Scan,
+    Continuity, History, Routes, Scan,
     announcement_rules::{is_redescribed, is_scan_fault},
+    renamed_columns::RenamedColumns,
     stored::MAX_NAMES,
 };
 use crate::{
     change::{
         Certainty::{Likely, Notice, Possible},
         Change, ChangeSubject, LogRepair, StreamEvent, Unlogged,
-        diff::{diff, is_redefined, limit_detachment, log_changes, suspect_rewrite},
+        diff::{diff, is_redefined, limit_detachment, log_changes, possible_conversion, suspect_rewrite},
         log_repair,
     },
     table::{
-        identity::{ColumnId, Table},
+        identity::{Column, ColumnId, Table},
         partitions::NewFiles,
         type_rules::TypeRules,
         written::{Fact, Written},
     },
 };
 use serde_json::{Map, Value};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
 
 /// The limits on the histories of tables that no longer exist, and of those that are new (invariant 9).
 const MAX_GONE: usize = 1000;
@@ -50,10 +51,16 @@ pub struct Histories {
     /// See [`Self::archiving`].
     archives: bool,
     /// See [`Self::announcing`].
-    announces: bool,
+    pub(super) announces: bool,
+    /// See [`Self::set_announced`].
+    pub(super) is_announced: bool,
+    /// See [`Self::inheriting`].
+    pub(super) inherited_topics: BTreeMap<String, String>,
+    /// Empty unless the source `announces`.
+    pub(super) routes: Arc<Routes>,
     pub(super) types: TypeRules,
     /// See [`Self::note_divergence`].
-    has_diverged: bool,
+    pub(super) has_diverged: bool,
     /// See [`Self::note_recoveries`].
     pub(super) recoveries: u16,
     /// The column names that the stream has first used since [`Self::begin_scan`], by table. That scan may be older than they.
@@ -67,12 +74,51 @@ pub struct Histories {
     pub(super) findings_version: u64,
 }
 
+/// A table of a scan.
+#[derive(Clone, Copy)]
+struct Seen<'a> {
+    name: &'a String,
+    topic: &'a String,
+    table: &'a Table,
+    /// Whether its topic also has the rows of another table.
+    is_mixed: bool,
+}
+
 impl Histories {
     /// Restores the histories from their offsets. The next scan replaces one that cannot be parsed.
     pub fn load(stored: impl IntoIterator<Item = (String, Map<String, Value>)>) -> Self {
         let parse = |(name, offset)| (name, serde_json::from_value(Value::Object(offset)).unwrap_or_default());
-        let tables: BTreeMap<_, _> = stored.into_iter().map(parse).collect();
-        Self { has_baseline: !tables.is_empty(), tables, ..Self::default() }
+        let stored: Vec<_> = stored.into_iter().collect();
+        let has_baseline = !stored.is_empty();
+
+        let next_topic = |(name, offset): &(String, Map<String, Value>)| {
+            Some((name.clone(), offset.get("renamed_to")?.as_str()?.to_owned()))
+        };
+        let renamed = stored.iter().filter_map(next_topic).collect();
+
+        // A history that has moved or was forgotten leaves an empty offset.
+        let tables = stored.into_iter().filter(|(_, offset)| !offset.is_empty()).map(parse).collect();
+        let mut histories = Self { has_baseline, tables, ..Self::default() };
+        histories.identify_renamed(&renamed);
+        histories
+    }
+
+    /// Gives the tables that releases up to 0.6.0 have seen renamed their ids. Those have stored their next `topics` instead.
+    fn identify_renamed(&mut self, topics: &BTreeMap<String, String>) {
+        for name in topics.keys() {
+            // A table may have been renamed several times, and its names may form a cycle.
+            let next = |name: &&String| {
+                let topic = topics.get(*name)?;
+                self.tables.iter().find(|(_, history)| history.topic == *topic).map(|(name, _)| name)
+            };
+            let mut names = std::iter::successors(Some(name), next).take(topics.len() + 1);
+            let id = names.find_map(|name| Some(self.tables.get(name)?.identity.as_ref()?.id));
+
+            if let Some(history) = self.tables.get_mut(name).filter(|history| history.is_gone) {
+                history.findings.former_id = history.findings.former_id.or(id);
+                self.unstored.insert(name.clone());
+            }
+        }
     }
 
     /// A change log cannot always be compared. So it reports what usually changes rows, even if that is only possible.
@@ -86,8 +132,33 @@ impl Histories {
     }
 
     /// With `announces`, each history counts the [findings](History::findings) that its topic has to be told.
-    pub fn announcing(self, announces: bool) -> Self {
-        Self { announces, ..self }
+    pub fn announcing(mut self, announces: bool) -> Self {
+        // The first scan of any other table counts as a finding.
+        for history in self.tables.values_mut().filter(|history| announces && history.last_announced.version == 0) {
+            history.findings.is_inherited |= history.findings.changes == 0;
+        }
+
+        self.announces = announces;
+        self.index();
+        self
+    }
+
+    /// Takes the topics that tables had before the source's offsets were removed, by the tables' names.
+    pub fn inheriting(self, topics: BTreeMap<String, String>) -> Self {
+        Self { inherited_topics: if self.has_baseline { BTreeMap::new() } else { topics }, ..self }
+    }
+
+    /// Notes whether the stream may write announcements now. Only then does a rename cost no read.
+    pub fn set_announced(&mut self, is_announced: bool) {
+        self.is_announced = is_announced && self.announces;
+    }
+
+    /// Must follow each change of the histories' names, topics and ids.
+    pub(super) fn index(&mut self) {
+        if self.announces {
+            self.routes = Arc::new(Routes::of(&self.tables));
+            self.findings_version += 1;
+        }
     }
 
     /// Takes the rules of the source's database.
@@ -103,13 +174,19 @@ impl Histories {
         for name in &names {
             self.tables.remove(name);
         }
+
+        self.index();
         names
     }
 
-    /// The offsets of the histories that have changed since the last call, by table name.
+    /// The offsets of the histories that have changed since the last call, by table name. A name that has lost its history
+    /// gets an empty one.
     pub fn take_unstored(&mut self) -> Vec<(String, Map<String, Value>)> {
-        let offset = |name: String| self.tables.get(&name).map(|history| (name, history.to_offset()));
-        std::mem::take(&mut self.unstored).into_iter().filter_map(offset).collect()
+        let with_offset = |name: String| {
+            let offset = self.tables.get(&name).map(History::to_offset).unwrap_or_default();
+            (name, offset)
+        };
+        std::mem::take(&mut self.unstored).into_iter().map(with_offset).collect()
     }
 
     /// Whether a history has changed since [`Self::take_unstored`].
@@ -129,14 +206,14 @@ impl Histories {
 
     /// Whether a table with this name is captured, or once was.
     pub fn contains(&self, name: &str) -> bool {
-        self.tables.contains_key(name)
+        self.get(name).is_some()
     }
 
     /// Whether the source must not resynchronize a table by itself, because its consumers keep rows that it lacks: those of
     /// dropped partitions or of inheriting tables, or possibly those that its server has lost (invariant 15).
     pub fn forbids_resync(&self, name: &str) -> bool {
         let keeps_rows = |history: &History| (self.archives && history.has_archive) || history.inherited_at.is_some();
-        self.tables.get(name).is_some_and(|history| keeps_rows(history) || history.doubts().is_open())
+        self.get(name).is_some_and(|history| keeps_rows(history) || history.doubts().is_open())
     }
 
     /// The tables that [have exposed rows](History::has_exposed_rows).
@@ -154,6 +231,9 @@ impl Histories {
 
     /// Records an event of the stream. Returns whether the catalog should be scanned soon.
     pub fn streamed(&mut self, name: &str, event: StreamEvent, now_ms: i64) -> bool {
+        let routes = Arc::clone(&self.routes);
+        let name = routes.named(name).map_or(name, |route| route.name.as_str());
+
         let is_unsendable = matches!(event, StreamEvent::Unsendable { .. });
         if event == StreamEvent::RepeatedRead || is_unsendable {
             // A source that does not stream never scans, and a new table can have rows before its first scan.
@@ -296,128 +376,208 @@ impl Histories {
 
     /// The ids of the tables and partitions whose changes in `scan` matter only if they have rows.
     pub fn relations_to_probe(&self, scan: &Scan) -> BTreeSet<u64> {
-        let changes = scan.tables.iter().flat_map(|(name, (_, table))| self.changes(name, table, scan));
+        let changes = scan.tables.iter().flat_map(|(name, (_, table))| self.changes(name, self.tables.get(name), table, scan));
         changes.filter_map(|change| change.needs_rows_in).collect()
     }
 
     /// Records the changes since the last scan. `empty` has the probed relations that have no rows, and `is_selected` says
-    /// whether the configuration selects a table name.
+    /// whether the configuration selects a table name. A change log first calls [`Self::follow_names`].
     pub fn observe(&mut self, scan: &Scan, empty: &BTreeSet<u64>, is_selected: impl Fn(&str) -> bool, now_ms: i64) {
         let mixed_topics = self.mixed_topics(scan);
         let by_id: BTreeMap<_, _> =
             self.tables.values().filter_map(|it| Some((it.identity.as_ref()?.id, it))).collect();
+
         let mut updated = Vec::new();
-        for (name, (topic, table)) in &scan.tables {
-            let known = self.tables.get(name);
-            let mut changes = self.changes(name, table, scan);
-            changes.retain(|change| change.needs_rows_in.is_none_or(|relation| !empty.contains(&relation)));
-            if mixed_topics.contains(topic) {
-                let text = "its topic also has the rows of a table with a similar name; capture only one of them";
-                changes.push(Change::new(Likely, ChangeSubject::Mixed, text));
-            }
-            if known.is_none() && scan.emptied.contains(&table.id) {
-                let text = "rows were written and removed about when its capture began, and its topic may lack their events; \
-                            add a new table to the publication in the transaction that creates it";
-                changes.push(Change::new(Notice, ChangeSubject::Emptied, text));
-            }
+        for (name, (named, table)) in &scan.tables {
+            let topic = self.topic_of(name, named);
+            let seen = Seen { name, topic, table, is_mixed: mixed_topics.contains(topic) };
+            let Some(mut history) = self.observed(&seen, scan, empty, now_ms) else { continue };
 
-            let is_same = |known: &History| {
-                let has_news = !known.announced.is_empty() || known.written.awaits_scan();
-                known.identity.as_ref() == Some(table) && known.topic == *topic && !has_news
-            };
-            let ends_archive = !self.archives && known.is_some_and(|known| known.has_archive);
-            if changes.is_empty() && !ends_archive && known.is_some_and(is_same) {
-                continue;
-            }
-
-            let mut history = History { recoveries: self.recoveries, ..known.cloned().unwrap_or_default() };
-            if let Some(written) = self.unscanned.remove(name) {
-                history.written = written;
-            }
-            if self.is_change_log {
-                changes.extend(history.compare_events(table, scan.resyncs_new, self.types));
-            }
-            self.archive(&mut history, &mut changes, scan.position);
-
-            if let Some(before) = &mut history.identity {
-                *before = scan.probed.applied(before, table).into_owned();
-            }
-            if self.is_change_log {
-                history.has_exposed_rows |= history.is_hidden_further_in(table);
-                self.plan_log_repairs(&history, table, &mut changes);
-                changes.extend(history.upgrade_earlier_files(table, self.types));
-                history.note_unannounced(table, self.types, now_ms);
-            }
-            let reports_loss = |change: &Change| {
-                change.certainty == Likely && matches!(change.subject, ChangeSubject::Gap | ChangeSubject::Restricted)
-            };
-            if history.is_republished_as(table) && !changes.iter().any(reports_loss) {
-                changes.push(Change::new(Notice, ChangeSubject::Unpublished, LOST_HISTORY));
-            }
-            let is_fault = known.is_some_and(|known| is_scan_fault(known, table, &changes));
-            for change in changes {
-                history.add(change, now_ms);
-            }
-            if scan.continuity == Continuity::Gap {
-                // A wrong server looks like any other loss of rows.
-                for change in &mut history.changes {
-                    change.removes_rows = false;
-                }
-            }
             history.former_topics = by_id.get(&table.id).map(|it| it.topics_before(topic)).unwrap_or_default();
-            history.adopt(topic.clone(), table.clone(), now_ms);
-            let recent = self.recent.get(name).into_iter().flatten();
-            history.announced.extend(recent.filter(|column| !table.has_column_named(column)).cloned());
-
-            let has_other_description = |known: &History| {
-                is_redescribed(known, topic, table)
-                    || known.has_archive != history.has_archive
-                    || known.former != history.former
-            };
-            if self.announces && (is_fault || known.is_none_or(has_other_description)) {
-                history.findings.add(is_fault);
-            }
+            history.named_topic = Some(named.clone()).filter(|named| named != topic);
             updated.push((name.clone(), history));
         }
         for (name, known) in self.tables.iter().filter(|(name, _)| !scan.tables.contains_key(*name)) {
-            let is_selected = is_selected(name);
-            if known.is_gone && (is_selected || known.changes.is_empty()) {
-                continue;
-            }
-            let id = known.identity.as_ref().map(|table| table.id);
-            let renamed = scan.tables.iter().find(|(_, (_, table))| Some(table.id) == id);
-            let text = match renamed {
-                Some((new, _)) => format!("it was renamed to {new}, and copies keep its old rows under the old name"),
-                None => "it was dropped, renamed or unpublished, and copies keep its old rows".to_owned(),
-            };
-            let mut history = known.ended();
-            let was_member = known.identity.as_ref().is_some_and(|table| !table.memberships.is_empty());
-            history.unpublished_id = id.filter(|_| was_member && is_selected && renamed.is_none());
-            history.renamed_to = renamed.map(|(_, (topic, _))| topic.clone()).or_else(|| known.renamed_to.clone());
-            history.set_notice(ChangeSubject::Gone, is_selected.then_some(text), now_ms);
-
-            // An excluded table gets no notice, but the report of its hold needs a revision that no user has dismissed.
-            if known.awaits_repair_end && !known.is_gone {
-                history.last_added = history.revision().max(known.revision().saturating_add(1));
-            }
-
-            // Only the tables of the scan get the gap as a change, but this one's copies may have the only good rows too.
-            if scan.continuity == Continuity::Gap && !known.is_gone {
-                history.earlier_doubts.last = history.revision();
-            }
-            if self.announces && !known.is_gone {
-                history.findings.add(false);
-                history.findings.former_id = id;
-            }
-            updated.push((name.clone(), history));
+            let history = self.missed(known, scan, is_selected(name), now_ms);
+            updated.extend(history.map(|history| (name.clone(), history)));
         }
-        self.unscanned.retain(|_, written| written.is_newer_than_scan());
+
+        self.unscanned.retain(|name, written| !scan.tables.contains_key(name) && written.is_newer_than_scan());
+        self.inherited_topics.clear();
         self.has_diverged = false;
         self.observed_scan = self.begun_scan;
-        self.findings_version += u64::from(!updated.is_empty());
-        self.unstored.extend(updated.iter().map(|(name, _)| name.clone()));
-        self.tables.extend(updated);
         self.has_baseline = true;
+
+        if !updated.is_empty() {
+            self.unstored.extend(updated.iter().map(|(name, _)| name.clone()));
+            self.tables.extend(updated);
+            self.index();
+        }
+    }
+
+    /// The topic of the table with a name whose own topic is `named`.
+    fn topic_of<'a>(&'a self, name: &str, named: &'a String) -> &'a String {
+        self.tables.get(name).filter(|_| self.announces).map_or(named, |known| known.topic_for(named))
+    }
+
+    /// The new history of a table that a scan has found. `None` if nothing has changed.
+    fn observed(&self, seen: &Seen<'_>, scan: &Scan, empty: &BTreeSet<u64>, now_ms: i64) -> Option<History> {
+        let Seen { name, topic, table, is_mixed } = *seen;
+        let known = self.tables.get(name);
+        let is_numbered = self.is_announced && self.is_change_log && !self.has_diverged;
+        let renamed = known.filter(|_| is_numbered).and_then(|known| RenamedColumns::between(known, table, self.types));
+        let compared = renamed.as_ref().map(|renamed| &renamed.history).or(known);
+
+        let matters = |change: &Change| change.needs_rows_in.is_none_or(|relation| !empty.contains(&relation));
+        let mut changes = self.changes(name, compared, table, scan);
+        changes.retain(matters);
+        if is_mixed {
+            let text = "its topic also has the rows of a table with a similar name; capture only one of them";
+            changes.push(Change::new(Likely, ChangeSubject::Mixed, text));
+        }
+        if known.is_none() && scan.emptied.contains(&table.id) {
+            let text = "rows were written and removed about when its capture began, and its topic may lack their events; \
+                        add a new table to the publication in the transaction that creates it";
+            changes.push(Change::new(Notice, ChangeSubject::Emptied, text));
+        }
+
+        let is_same = |known: &History| {
+            let has_news = !known.announced.is_empty() || known.written.awaits_scan();
+            known.identity.as_ref() == Some(table) && known.topic == *topic && !has_news
+        };
+        let ends_archive = !self.archives && known.is_some_and(|known| known.has_archive);
+        if changes.is_empty() && !ends_archive && known.is_some_and(is_same) {
+            return None;
+        }
+
+        let mut history = History { recoveries: self.recoveries, ..compared.cloned().unwrap_or_default() };
+        if let Some(written) = self.unscanned.get(name) {
+            history.written = written.clone();
+        }
+        if self.is_change_log {
+            changes.extend(history.compare_events(table, scan.resyncs_new, self.types));
+        }
+        self.archive(&mut history, &mut changes, scan.position);
+
+        if let Some(before) = &mut history.identity {
+            *before = scan.probed.applied(before, table).into_owned();
+        }
+        if self.is_change_log {
+            self.plan_log_repairs(&history, table, &mut changes);
+            changes.extend(history.upgrade_earlier_files(table, self.types));
+        }
+        let reports_loss = |change: &Change| {
+            change.certainty == Likely && matches!(change.subject, ChangeSubject::Gap | ChangeSubject::Restricted)
+        };
+        if history.is_republished_as(table) && !changes.iter().any(reports_loss) {
+            changes.push(Change::new(Notice, ChangeSubject::Unpublished, LOST_HISTORY));
+        }
+
+        // From here on, the history has the names of its events again.
+        if let Some((known, renamed)) = known.zip(renamed) {
+            history.identity.clone_from(&known.identity);
+            history.former.extend(known.former.iter().cloned());
+            history.announced_renames.extend(renamed.renames.into_keys());
+            changes.extend(renamed.changes.into_iter().filter(matters));
+        }
+        if self.is_change_log {
+            self.note_definition(&mut history, table, now_ms);
+        }
+
+        let is_fault = known.is_some_and(|known| is_scan_fault(known, table, &changes));
+        for change in changes {
+            history.add(change, now_ms);
+        }
+        if scan.continuity == Continuity::Gap {
+            // A wrong server looks like any other loss of rows.
+            for change in &mut history.changes {
+                change.removes_rows = false;
+            }
+        }
+
+        history.adopt(topic.clone(), table.clone(), now_ms);
+        let recent = self.recent.get(name).into_iter().flatten();
+        let recent = recent.filter(|column| !table.has_column_named(column) && !history.announced_renames.contains(*column));
+        history.announced = recent.cloned().collect();
+
+        let has_other_description = |known: &History| {
+            is_redescribed(known, topic, table)
+                || known.has_archive != history.has_archive
+                || known.former != history.former
+                || known.hides_since_ms != history.hides_since_ms
+        };
+        if self.announces && (is_fault || known.is_none_or(has_other_description)) {
+            history.findings.add(is_fault);
+        }
+        Some(history)
+    }
+
+    /// Notes what the readers of a change log have to know about the step from `history` to `table`.
+    fn note_definition(&self, history: &mut History, table: &Table, now_ms: i64) {
+        if !self.is_announced {
+            history.findings.is_inherited |= self.announces;
+            history.note_unannounced(table, self.types, now_ms);
+        } else if is_redescribed(history, &history.topic, table) {
+            history.keep_previous();
+        }
+
+        // After starting over, the targets may have rows that an earlier filter or a longer mask has let through.
+        let is_first = history.identity.is_none() && !history.is_gone && history.last_announced.version == 0;
+        let has_mask = table.rules.as_ref().is_some_and(|rules| !rules.masks.is_empty());
+        if self.announces && (history.is_masked_further_in(table) || (is_first && table.row_filter.is_some())) {
+            history.hides_since_ms = Some(now_ms);
+        }
+        if self.announces && is_first && has_mask {
+            history.first_masked_ms.get_or_insert(now_ms);
+        }
+        history.has_exposed_rows |= history.is_hidden_further_in(table);
+
+        // Another server may have given the same id to a table with other columns.
+        let is_renumbered = |before: &Table| {
+            let is_other = |new: &Column| before.column(new.number).is_some_and(|old| old.name != new.name);
+            before.id == table.id && table.columns.iter().any(is_other)
+        };
+        if self.announces && self.has_diverged && history.identity.as_ref().is_some_and(is_renumbered) {
+            history.findings.divergences = history.findings.divergences.wrapping_add(1);
+        }
+    }
+
+    /// The new history of a name that a scan lacks. `None` if nothing has changed.
+    fn missed(&self, known: &History, scan: &Scan, is_selected: bool, now_ms: i64) -> Option<History> {
+        if known.is_gone && (is_selected || known.changes.is_empty()) {
+            return None;
+        }
+
+        let id = known.identity.as_ref().map(|table| table.id);
+        let renamed = scan.tables.iter().find(|(_, (_, table))| Some(table.id) == id);
+        let text = match renamed {
+            Some((new, _)) => format!("it was renamed to {new}, and copies keep its old rows under the old name"),
+            None => "it was dropped, renamed or unpublished, and copies keep its old rows".to_owned(),
+        };
+
+        let mut history = known.ended();
+        let was_member = known.identity.as_ref().is_some_and(|table| !table.memberships.is_empty());
+        history.unpublished_id = id.filter(|_| was_member && is_selected && renamed.is_none());
+        history.set_notice(ChangeSubject::Gone, is_selected.then_some(text), now_ms);
+        if known.is_gone {
+            return Some(history);
+        }
+
+        // An excluded table gets no notice, but the report of its hold needs a revision that no user has dismissed.
+        if known.awaits_repair_end {
+            history.last_added = history.revision().max(known.revision().saturating_add(1));
+        }
+
+        // Only the tables of the scan get the gap as a change, but this one's copies may have the only good rows too.
+        if scan.continuity == Continuity::Gap {
+            history.earlier_doubts.last = history.revision();
+        }
+
+        history.findings.former_id = id;
+        if self.announces {
+            history.findings.add(false);
+        }
+        Some(history)
     }
 
     /// Applies [`Self::archiving`] to the `changes` that a scan has found at this `position`.
@@ -440,7 +600,7 @@ impl Histories {
 
         let mut names = BTreeMap::<_, BTreeSet<_>>::new();
         let earlier = self.tables.iter().map(|(name, history)| (name, &history.topic));
-        for (name, topic) in earlier.chain(scan.tables.iter().map(|(name, (topic, _))| (name, topic))) {
+        for (name, topic) in earlier.chain(scan.tables.iter().map(|(name, (named, _))| (name, self.topic_of(name, named)))) {
             names.entry(topic).or_default().insert(name);
         }
 
@@ -474,8 +634,7 @@ impl Histories {
     }
 
     /// What has happened to the name that `table` has now.
-    fn changes(&self, name: &str, table: &Table, scan: &Scan) -> Vec<Change> {
-        let known = self.tables.get(name);
+    fn changes(&self, name: &str, known: Option<&History>, table: &Table, scan: &Scan) -> Vec<Change> {
         let is_new = known.and_then(|known| known.identity.as_ref()).is_none_or(|before| before.id != table.id);
         let mut changes = match known {
             _ if is_new && scan.resyncs_new && !self.forbids_resync(name) => Vec::new(),
@@ -498,6 +657,8 @@ impl Histories {
                     limit_detachment(scan.probed.remaining_ranges.get(&table.id), &mut changes);
                     changes.extend(suspect_rewrite(before, table));
                     changes.extend(log_changes(before, table, self.types));
+                } else {
+                    changes.extend(possible_conversion(before, table));
                 }
                 if scan.omits_children && before.has_inherited_rows() {
                     changes.push(Change::inherited_rows());

@@ -42,23 +42,31 @@ impl Unannounced {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Previous {
-    table: Table,
+    pub(super) table: Table,
     earlier: EarlierEvents,
 }
 
-impl History {
-    /// The table as it was before its first announced change, with what is known about still earlier events. Once that is
-    /// announced, this is the present table. `None` if its definition is not stored.
-    ///
-    /// An offset does not have its table's name, the order of its key, or the kinds of its masks. So the name is empty, the key
-    /// is in the order of its numbers, and each mask is [`MaskKind::Constant`]. The only types are `json`, `json[]` and `text`.
-    pub fn previous_description(&self) -> Option<Description> {
-        let (table, earlier) = match &self.previous {
+impl Previous {
+    /// The table of a history, as far as its description needs it.
+    pub(super) fn of(history: &History) -> Option<Self> {
+        let table = history.identity.as_ref()?;
+        let Table { id, columns, key, rules, log, .. } = table.clone();
+
+        Some(Self {
+            table: Table { id, columns, key, rules, log, ..Table::default() },
+            earlier: earlier_events(history, table),
+        })
+    }
+}
+
+    /// See [`History::previous_description`].
+pub(super) fn describe(history: &History) -> Option<Description> {
+        let (table, earlier) = match &history.previous {
             Some(previous) => (&previous.table, previous.earlier.clone()),
-            None => self.identity.as_ref().map(|table| (table, self.earlier_events(table)))?,
+            None => history.identity.as_ref().map(|table| (table, earlier_events(history, table)))?,
         };
 
-        let describe = |column: &Column| ColumnDescription {
+        let column = |column: &Column| ColumnDescription {
             number: column.number,
             name: column.name.clone(),
             sql_type: sql_type(column).to_owned(),
@@ -69,42 +77,32 @@ impl History {
 
         Some(Description {
             id: table.id,
-            columns: table.columns.iter().map(describe).collect(),
+            columns: table.columns.iter().map(column).collect(),
             key: if table.row_key().is_empty() { Vec::new() } else { key.collect() },
             excluded: table.rules.iter().flat_map(|rules| &rules.omitted).copied().collect(),
-            is_archive: self.has_archive,
-            named_topic: self.named_topic.clone().filter(|_| self.previous.is_none()),
+            is_archive: history.has_archive,
+            named_topic: history.named_topic.clone().filter(|_| history.previous.is_none()),
             earlier: Some(earlier),
             ..Description::default()
         })
     }
 
-    /// The table that [`Self::previous_description`] describes.
-    pub fn previous_table(&self) -> Option<&Table> {
-        self.previous.as_ref().map(|previous| &previous.table).or(self.identity.as_ref())
-    }
-
-    /// Whether some of its unannounced events may have another key than the last of them.
-    pub fn may_have_other_unannounced_key(&self) -> bool {
-        self.unannounced.is_redefined && !self.unannounced.is_only_retyped
-    }
-
-    fn earlier_events(&self, table: &Table) -> EarlierEvents {
-        let Unannounced { is_redefined, is_only_retyped, files } = &self.unannounced;
-        let names = self.earlier_names(table);
+    fn earlier_events(history: &History, table: &Table) -> EarlierEvents {
+        let Unannounced { is_redefined, is_only_retyped, files } = &history.unannounced;
+        let names = earlier_names(history, table);
 
         // Only the events show a key that lasted between two scans.
         let may_have_other_key = *is_redefined && !is_only_retyped;
-        let mismatched_ms = self.last_change(|subject| may_have_other_key && *subject == ChangeSubject::Mismatched);
+        let mismatched_ms = last_change(history, |subject| may_have_other_key && *subject == ChangeSubject::Mismatched);
         let superseded_ms = files.superseded_ms.max(mismatched_ms);
 
         // Releases up to 0.5.0 have stored only their last changes.
         let has_mask = table.rules.as_ref().is_some_and(|rules| !rules.masks.is_empty());
-        let may_have_other_mask = self.has_exposed_rows
-            || self.last_change(|subject| matches!(subject, ChangeSubject::RemaskedColumn(_))).is_some()
-            || (has_mask && self.changes.len() >= MAX_CHANGES);
+        let may_have_other_mask = history.has_exposed_rows
+            || last_change(history, |subject| matches!(subject, ChangeSubject::RemaskedColumn(_))).is_some()
+            || (has_mask && history.changes.len() >= MAX_CHANGES);
 
-        let misnamed_ms = self.last_change(|subject| match subject {
+        let misnamed_ms = last_change(history, |subject| match subject {
             ChangeSubject::RenamedColumn(name) => table.has_column_named(name) && !names.contains_key(name),
             _ => false,
         });
@@ -120,20 +118,20 @@ impl History {
 
         EarlierEvents {
             names,
-            former: self.former.iter().filter(|name| !is_present(table, name)).cloned().collect(),
+            former: history.former.iter().filter(|name| !is_present(table, name)).cloned().collect(),
             conversions: files.conversions.clone(),
-            is_redefined: *is_redefined || (table.log.is_none() && self.is_retyped_in_place()),
+            is_redefined: *is_redefined || (table.log.is_none() && is_retyped_in_place(history)),
             start,
             since_ms: superseded_ms.max(files.name_reused_ms).max(misnamed_ms),
         }
     }
 
     /// The former names of the columns of `table`, by their present ones.
-    fn earlier_names(&self, table: &Table) -> BTreeMap<String, Vec<String>> {
-        let mut names = self.unannounced.files.names.clone();
+    fn earlier_names(history: &History, table: &Table) -> BTreeMap<String, Vec<String>> {
+        let mut names = history.unannounced.files.names.clone();
         names.retain(|present, _| table.has_column_named(present));
 
-        for (former, present) in &self.renames {
+        for (former, present) in &history.renames {
             let known = names.entry(present.clone()).or_default();
             if !is_present(table, former) && !known.contains(former) {
                 known.push(former.clone());
@@ -142,16 +140,15 @@ impl History {
         names
     }
 
-    fn last_change(&self, is_wanted: impl Fn(&ChangeSubject) -> bool) -> Option<Revision> {
-        self.changes.iter().filter(|change| is_wanted(&change.subject)).map(|change| change.revision).max()
+    fn last_change(history: &History, is_wanted: impl Fn(&ChangeSubject) -> bool) -> Option<Revision> {
+        history.changes.iter().filter(|change| is_wanted(&change.subject)).map(|change| change.revision).max()
     }
 
     /// Whether it has recorded a change of a column's type that has caused no truncation.
-    fn is_retyped_in_place(&self) -> bool {
-        let mut changes = self.changes.iter();
+    fn is_retyped_in_place(history: &History) -> bool {
+        let mut changes = history.changes.iter();
         changes.any(|change| matches!(change.subject, ChangeSubject::RetypedColumn(_)) && change.certainty < Likely)
     }
-}
 
 /// Readers ignore the case of names.
 fn is_present(table: &Table, name: &str) -> bool {

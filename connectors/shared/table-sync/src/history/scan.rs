@@ -21,8 +21,12 @@ pub enum Continuity {
 /// The captured tables at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Scan {
-    /// The topic and the identity of each table, by its qualified name.
+    /// The topic of each table's name and the table's identity, by that qualified name.
     pub tables: BTreeMap<String, (String, Table)>,
+    /// The names that other tables have taken from captured ones, although they are not published yet.
+    pub unpublished: BTreeSet<String>,
+    /// The database's time, in milliseconds since the epoch. Only a change log needs it.
+    pub time_ms: i64,
     /// The ids of the tables whose changes are sent only since someone has added them to the stream.
     pub added_later: BTreeSet<u64>,
     /// The ids of the added tables that were probed and are empty, but have had rows.

@@ -2,7 +2,8 @@
 
 use super::{
     announced::{Announced, Findings},
-    previous::{Previous, Unannounced},
+    names::Names,
+    previous::{self, Previous, Unannounced},
 };
 use crate::{
     change::{
@@ -19,7 +20,7 @@ use crate::{
         written::Written,
     },
 };
-use levada_table_format::is_default;
+use levada_table_format::{is_default, records::Description};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,9 @@ pub struct History {
     /// The topic that its present name would have, if it has kept another one. Releases up to 0.6.0 do not store it.
     #[serde(skip_serializing_if = "is_default")]
     pub named_topic: Option<String>,
+    /// The names that its table has left without leaving the topic. Those releases do not store it either.
+    #[serde(rename = "table_names", skip_serializing_if = "is_default")]
+    pub names: Names,
     /// Its recent changes without row events.
     #[serde(rename = "levada_changes", skip_serializing_if = "is_default")]
     pub changes: Vec<Change>,
@@ -69,15 +73,15 @@ pub struct History {
     /// The former names of the columns that still exist. Earlier releases do not store it.
     #[serde(skip_serializing_if = "is_default")]
     pub renames: Renames,
+    /// Those of the `former` names whose columns an announcement has continued under another one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub announced_renames: BTreeSet<String>,
     /// The names that the stream has used since the last scan, and that the identity lacks.
     #[serde(skip_serializing_if = "is_default")]
     pub announced: BTreeSet<String>,
     /// While no table has this name, the id of the one that has left the publication although it is still selected.
     #[serde(skip_serializing_if = "is_default")]
     pub unpublished_id: Option<u64>,
-    /// While no table has this name, the topic of the last one under its new name. Earlier releases do not store it.
-    #[serde(skip_serializing_if = "is_default")]
-    pub renamed_to: Option<String>,
     /// While no captured table has this name, whether another table has it that is yet to be published. Earlier releases do
     /// not store it.
     #[serde(skip_serializing_if = "is_default")]
@@ -95,6 +99,12 @@ pub struct History {
     /// (invariant 16).
     #[serde(skip_serializing_if = "is_default")]
     pub has_exposed_rows: bool,
+    /// See [`Description::hides_since_ms`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub hides_since_ms: Option<i64>,
+    /// When it was first captured, if it had a mask then. That counts as `hides_since_ms` for a truncating mask.
+    #[serde(skip_serializing_if = "is_default")]
+    pub first_masked_ms: Option<i64>,
     /// Whether its sinks keep the previous table until the worker sends a [`RepairEnd`](crate::RepairEnd). That outlasts
     /// the table.
     #[serde(rename = "levada_withheld", skip_serializing_if = "is_default")]
@@ -115,8 +125,8 @@ pub struct History {
     #[serde(alias = "contents", deserialize_with = "Announced::deserialize_stored")]
     #[serde(skip_serializing_if = "is_default")]
     pub last_announced: Announced,
-    /// The topics of the table's former names, each with the highest number of its columns then. Earlier releases do not
-    /// store it.
+    /// The topics that the table has left, each with the highest number of its columns then. A later rule has to hide what
+    /// it has sent there too (invariant 16). Earlier releases do not store it.
     #[serde(skip_serializing_if = "is_default")]
     pub former_topics: BTreeMap<String, i32>,
     /// Whether the running task has seen [`StreamEvent::PartitionRowChanged`](crate::change::StreamEvent::PartitionRowChanged).
@@ -144,10 +154,51 @@ impl History {
         self.earlier_doubts.including(&self.changes)
     }
 
+    /// The table as it was before its first announced change, with what is known about still earlier events. Once that is
+    /// announced, this is the present table. `None` if its definition is not stored.
+    ///
+    /// An offset does not have its table's name, the order of its key, or the kinds of its masks. So the name is empty, the key
+    /// is in the order of its numbers, and each mask is [`MaskKind::Constant`]. The only types are `json`, `json[]` and `text`.
+    pub fn previous_description(&self) -> Option<Description> {
+        previous::describe(self)
+    }
+
+    /// The table that [`Self::previous_description`] describes.
+    pub fn previous_table(&self) -> Option<&Table> {
+        self.previous.as_ref().map(|previous| &previous.table).or(self.identity.as_ref())
+    }
+
+    /// Keeps the table of the unannounced events, which a change is about to replace.
+    pub(super) fn keep_previous(&mut self) {
+        if self.findings.is_inherited && self.last_announced.version == 0 && self.previous.is_none() {
+            self.previous = Previous::of(self).map(Box::new);
+        }
+    }
+
+    /// Its topic, given the one of its table's name. That changes with `topic.delimiter`.
+    pub(super) fn topic_for<'a>(&'a self, named: &'a String) -> &'a String {
+        if self.named_topic.as_ref() == Some(named) { &self.topic } else { named }
+    }
+
+    /// Whether its topic has yet to get an announcement or an end marker.
+    pub(crate) fn is_announcement_due(&self) -> bool {
+        let Announced { changes, is_partial, is_held, .. } = self.last_announced;
+        self.findings.changes != changes || is_partial || is_held
+    }
+
+    /// Whether its table is gone, and it protects no rows that only the copies may have (invariant 15).
+    pub(crate) fn can_be_forgotten(&self) -> bool {
+        let protects_rows = self.has_archive || self.inherited_at.is_some() || self.doubts().is_open();
+        self.is_gone && !protects_rows && !self.has_successor && !self.is_announcement_due()
+    }
+
     /// What remains once no table has its name.
     pub(crate) fn ended(&self) -> Self {
         Self {
             topic: self.topic.clone(),
+            named_topic: self.named_topic.clone(),
+            names: self.names.clone(),
+            hides_since_ms: self.hides_since_ms,
             last_added: self.revision(),
             earlier_doubts: self.doubts(),
             is_gone: true,
@@ -231,12 +282,15 @@ impl History {
         if let Some(before) = &self.identity {
             self.renames = renames::follow(&self.renames, before, &table);
         }
+        if self.is_gone || self.identity.as_ref().is_some_and(|before| before.id != table.id) {
+            self.names.first = None;
+            self.announced_renames.clear();
+        }
 
         let names = self.identity.take().into_iter().flat_map(|old| old.columns).map(|column| column.name);
         self.former.extend(names);
         self.announced.clear();
         self.unpublished_id = None;
-        self.renamed_to = None;
         self.has_successor = false;
         self.findings.former_id = None;
         self.former.retain(|name| !table.has_column_named(name));
@@ -244,6 +298,7 @@ impl History {
             self.former.pop_first();
         }
         self.renames.retain(|name, _| self.former.contains(name));
+        self.announced_renames.retain(|name| self.former.contains(name));
 
         let mut omitted: Vec<_> = table.omissions.iter().take(NAMED_OMISSIONS).cloned().collect();
         omitted.extend((table.omissions.len() > NAMED_OMISSIONS).then(|| "further columns are omitted too".to_owned()));

@@ -26,8 +26,10 @@ pub struct TableRecord {
     pub named_topic: Option<String>,
     /// The database's id of the table, also if that is gone. A gone table was renamed if a captured one has its id.
     pub id: Option<u64>,
-    /// See [`History::renamed_to`].
-    pub renamed_to: Option<String>,
+    /// Whether its topic has yet to get an announcement or an end marker.
+    pub is_announcement_due: bool,
+    /// Whether its source would act on a [`ForgetTables`](crate::ForgetTables).
+    pub can_be_forgotten: bool,
     /// See [`History::has_successor`].
     pub has_successor: bool,
     /// The revision of its last change.
@@ -77,7 +79,7 @@ impl TableRecord {
 
     /// The name and the topic of the table that an offset is about. Unlike [`Self::parse`], this copies nothing.
     pub fn name_and_topic<'a>(partition: &'a SourcePartition, offset: &'a SourceOffset) -> Option<(&'a str, &'a str)> {
-        let table = partition.get(TABLE_KEY)?.as_str()?;
+        let table = partition.get(TABLE_KEY).filter(|_| !offset.is_empty())?.as_str()?;
         Some((table, offset.get("levada_topic").and_then(|topic| topic.as_str()).unwrap_or_default()))
     }
 
@@ -89,9 +91,9 @@ impl TableRecord {
         table.files.into_keys().filter(|relation| *relation != table.id).collect()
     }
 
-    /// `None` if the offset is not about a table.
+    /// `None` if the offset is not about a table. A history that has moved or was forgotten leaves an empty one.
     pub fn parse(partition: &SourcePartition, offset: &SourceOffset) -> Option<Self> {
-        let (server, table) = Self::key(partition)?;
+        let (server, table) = Self::key(partition).filter(|_| !offset.is_empty())?;
         let history = History::deserialize(offset).ok()?;
         let migrated = (history.unannounced.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
         let has_key = history.has_key();
@@ -101,12 +103,14 @@ impl TableRecord {
         let is_unwritten = history.last_announced.has_events == Some(false);
         let has_events = history.last_announced.has_events == Some(true);
         let announced_version = history.last_announced.version;
+        let is_announcement_due = history.is_announcement_due();
+        let can_be_forgotten = history.can_be_forgotten();
         let has_successor = history.has_successor;
         let revision = history.revision();
         let earlier_doubts = history.earlier_doubts;
         let is_read_with_children = history.identity.as_ref().is_some_and(|table| table.has_inherited_rows());
         let id = history.identity.as_ref().map(|table| table.id).or(history.findings.former_id);
-        let History { topic, named_topic, is_gone, renamed_to, has_archive, inherited_at, changes, written, .. } =
+        let History { topic, named_topic, is_gone, has_archive, inherited_at, changes, written, .. } =
             history;
         let copy = TableCopy::from_offset(offset.clone());
         let was_complete = copy.was_complete();
@@ -120,7 +124,8 @@ impl TableRecord {
             is_gone,
             named_topic,
             id,
-            renamed_to,
+            is_announcement_due,
+            can_be_forgotten,
             has_successor,
             revision,
             migrated,

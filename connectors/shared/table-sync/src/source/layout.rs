@@ -139,7 +139,7 @@ impl Layout {
     /// The numbers of `count` announced columns, if only one set is possible. Names and types prove nothing, because a
     /// migration can change both. A column that existed before and still exists was there, and new ones appear in the order of
     /// their numbers.
-    fn numbers(&self, count: usize, present: &Self) -> Option<Vec<i32>> {
+    pub(super) fn numbers(&self, count: usize, present: &Self) -> Option<Vec<i32>> {
         let of = |layout: &Self| layout.sent().map(|column| column.number).collect::<BTreeSet<_>>();
         let before = of(self);
         let mut now = of(present);

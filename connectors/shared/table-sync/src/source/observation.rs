@@ -4,10 +4,9 @@ use super::{
     copy_state::{Detachment, Phase, ResyncLimit},
     migration,
     table_copy::{SeenTable, StopCause, TableCopy},
-    topics::UsedTopics,
 };
-use crate::{change::ChangeSubject, table::type_rules::TypeRules};
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use crate::{change::ChangeSubject, table::{matching::{Matcher, Placement}, topic_names::UsedTopics, type_rules::TypeRules}};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// A scan of the catalog.
 #[derive(Clone, Debug, Default)]
@@ -46,40 +45,39 @@ impl Observation {
         is_selected: &dyn Fn(&str) -> bool,
         now_ms: i64,
     ) -> BTreeMap<String, TableCopy> {
-        let mut matcher = Matcher {
+        let mut update = Update {
             scan: self,
             known,
             now_ms,
-            table_names: self.tables.iter().map(SeenTable::qualified).chain(self.unpublished.keys().cloned()).collect(),
+            matcher: Matcher::new(self.tables.iter().map(SeenTable::qualified).chain(self.unpublished.keys().cloned())),
             has_diverged: known.by_name.values().any(|copy| copy.is_stopped_for(StopCause::Diverged)),
             used_topics: None,
             updated: BTreeMap::new(),
         };
 
         for seen in &self.tables {
-            let copy = matcher.copy_for(seen);
-            matcher.updated.insert(seen.qualified(), copy);
+            let copy = update.copy_for(seen);
+            update.updated.insert(seen.qualified(), copy);
         }
 
         for (name, copy) in known.by_name {
-            if !matcher.updated.contains_key(name)
-                && let Some(copy) = matcher.without_table(name, copy, is_selected)
+            if !update.updated.contains_key(name)
+                && let Some(copy) = update.without_table(name, copy, is_selected)
             {
-                matcher.updated.insert(name.clone(), copy);
+                update.updated.insert(name.clone(), copy);
             }
         }
 
-        matcher.updated
+        update.updated
     }
 }
 
-/// Matches the tables of one scan with the known copies.
-struct Matcher<'a> {
+/// Applies the placements of one scan's tables to the known copies.
+struct Update<'a> {
     scan: &'a Observation,
     known: KnownCopies<'a>,
     now_ms: i64,
-    /// The qualified names of the scan's tables, whether published or not.
-    table_names: HashSet<String>,
+    matcher: Matcher<'a>,
     /// Whether the server is not the one that the copies are of, so that new tables are stopped too.
     has_diverged: bool,
     /// Collected only for a scan that has a new table.
@@ -87,22 +85,29 @@ struct Matcher<'a> {
     updated: BTreeMap<String, TableCopy>,
 }
 
-impl<'a> Matcher<'a> {
+impl<'a> Update<'a> {
     /// The copy with a table's name. Also updates the copy that the table has fed under another name.
     fn copy_for(&mut self, seen: &SeenTable) -> TableCopy {
-        let table_id = seen.identity.id;
-        let former = self.former_copy(table_id);
+        let name = seen.qualified();
+        let namesake = self.namesake(seen);
 
-        let Some(mut namesake) = self.namesake(seen) else {
-            return match former {
-                Some((former_name, copy)) => self.renamed(former_name, copy, seen),
-                None => self.new_copy(seen),
-            };
-        };
+        let known = self.known;
+        let fed = known.fed.get(&seen.identity.id).map(String::as_str);
+        let entry = known.by_name.get_key_value(&name).filter(|_| namesake.is_some()).map(|(name, _)| name.as_str());
 
-        if namesake.is_fed() && namesake.table_id == table_id {
-            return self.followed(namesake, seen);
+        match (self.matcher.place(&name, fed, entry), namesake) {
+            (Placement::Stays, Some(copy)) if copy.is_fed() => self.followed(copy, seen),
+            (Placement::TakesOver { former, .. }, Some(copy)) => self.taken_over(copy, former, seen),
+            (_, Some(copy)) => self.taken_over(copy, None, seen),
+            (Placement::Renamed(from), None) if let Some(copy) = known.by_name.get(from) => self.renamed(from, copy, seen),
+            (_, None) => self.new_copy(seen),
         }
+    }
+
+    /// The `namesake` of a table that has fed the copy with the `former` name, if any.
+    fn taken_over(&mut self, mut namesake: TableCopy, former: Option<&'a str>, seen: &SeenTable) -> TableCopy {
+        let table_id = seen.identity.id;
+        let former = former.and_then(|name| self.known.by_name.get_key_value(name));
 
         if needs_confirmation(&namesake, table_id) {
             // Until then, the table keeps feeding its former copy.
@@ -119,16 +124,6 @@ impl<'a> Matcher<'a> {
             self.updated.insert(former_name.clone(), copy.ended(Detachment::Superseded));
         }
         namesake.taken_over_by(seen, self.now_ms)
-    }
-
-    /// The copy that a table has fed under a name that no table has now.
-    fn former_copy(&self, table_id: u64) -> Option<(&'a String, &'a TableCopy)> {
-        let name = self.known.fed.get(&table_id)?;
-        if self.table_names.contains(name) {
-            return None;
-        }
-
-        self.known.by_name.get_key_value(name)
     }
 
     /// The known copy with a table's name.
@@ -187,7 +182,7 @@ impl<'a> Matcher<'a> {
     /// What becomes of a copy that no captured table has matched, or `None` if it stays as it is.
     fn without_table(&self, name: &str, known: &TableCopy, is_selected: &dyn Fn(&str) -> bool) -> Option<TableCopy> {
         let was_deselected = known.state.detachment() == Some(Detachment::Deselected);
-        if was_deselected && !self.table_names.contains(name) && is_selected(name) {
+        if was_deselected && !self.matcher.has_table(name) && is_selected(name) {
             // The name is selected again, and its table was dropped meanwhile.
             return Some(TableCopy { state: known.state.detached(Detachment::Gone), ..known.clone() });
         }

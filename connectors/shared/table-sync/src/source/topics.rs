@@ -1,42 +1,13 @@
-//! Finds a topic for a table whose name would give it that of another table.
+//! What the worker tells a source task about existing topics.
 
-use fnv::FnvHasher;
+use crate::table::topic_names::{UsedTopics, comparable};
 use levada_connector_api::Config;
-use std::{collections::HashSet, hash::Hasher as _};
+use std::collections::{BTreeMap, HashSet};
 
-/// The longest name of a topic.
-const MAX_TOPIC: usize = 249;
 /// The key by which the worker passes the [`ClusterTopics`] to a task.
 const CLUSTER_TOPICS_KEY: &str = "levada.source.cluster.topics";
-
-/// The topics that tables have.
-#[derive(Clone, Debug, Default)]
-pub struct UsedTopics(HashSet<String>);
-
-impl UsedTopics {
-    /// Whether a table has this topic, or one that Kafka does not allow beside it.
-    pub fn contains(&self, topic: &str) -> bool {
-        self.0.contains(&comparable(topic))
-    }
-
-    /// Notes that a table has this topic. Returns whether it was free.
-    pub fn insert(&mut self, topic: &str) -> bool {
-        self.0.insert(comparable(topic))
-    }
-
-    /// Takes the wanted topic, with a suffix if it is in use.
-    pub fn reserve(&mut self, wanted: &str) -> String {
-        let topic = free_topic(wanted, |topic| !self.contains(topic));
-        self.insert(&topic);
-        topic
-    }
-}
-
-impl<'a> FromIterator<&'a str> for UsedTopics {
-    fn from_iter<I: IntoIterator<Item = &'a str>>(topics: I) -> Self {
-        Self(topics.into_iter().map(comparable).collect())
-    }
-}
+/// The key by which it passes the [`FormerTables`].
+const FORMER_TABLES_KEY: &str = "levada.source.former.tables";
 
 /// The topics that a cluster has or will get, as far as they can collide with those of one source.
 #[derive(Clone, Debug, Default)]
@@ -73,31 +44,44 @@ impl ClusterTopics {
     }
 }
 
-/// The wanted topic, with the lowest suffix that makes it free.
-pub fn free_topic(wanted: &str, is_free: impl Fn(&str) -> bool) -> String {
-    let mut topic = wanted.to_owned();
-    let mut number = 1;
-    while !is_free(&topic) {
-        number += 1;
-        topic = with_suffix(wanted, &format!("_{number}"));
+/// The qualified names of a source's tables when its offsets were removed, by their topics. A renamed table finds its topic
+/// only through them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FormerTables(pub BTreeMap<String, String>);
+
+impl FormerTables {
+    /// Adds them to the configuration of a task.
+    pub fn pass(&self, config: &mut Config) {
+        if !self.0.is_empty() {
+            config.insert(FORMER_TABLES_KEY.to_owned(), serde_json::json!(self.0).to_string());
+        }
     }
 
-    topic
+    /// Those in a task's configuration.
+    pub fn of(config: &Config) -> Self {
+        Self(config.get(FORMER_TABLES_KEY).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default())
+    }
+
+    /// The topics by the names of their tables. A name that several topics have had is left out.
+    pub fn into_topics(self) -> BTreeMap<String, String> {
+        let mut topics = BTreeMap::new();
+        for (topic, name) in self.0 {
+            topics.entry(name).and_modify(|known| *known = None).or_insert(Some(topic));
+        }
+        topics.into_iter().filter_map(|(name, topic)| Some((name, topic?))).collect()
+    }
 }
 
-/// The wanted topic, with a suffix that follows from the table's qualified name. Unlike a number, it gives no topic that
-/// another table is likely to have, and is the same for a source that has no stored offsets.
-pub fn hashed_topic(wanted: &str, table: &str) -> String {
-    let mut hasher = FnvHasher::default();
-    hasher.write(table.as_bytes());
-    with_suffix(wanted, &format!("_{:08x}", hasher.finish() as u32))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn with_suffix(topic: &str, suffix: &str) -> String {
-    topic.chars().take(MAX_TOPIC - suffix.len()).chain(suffix.chars()).collect()
-}
+    #[test]
+    fn a_task_gets_the_topic_of_each_name_that_has_had_only_one() {
+        let tables = [("p.a", "s.b"), ("p.c", "s.d"), ("p.d", "s.d")];
+        let mut config = Config::new();
+        FormerTables(tables.map(|(topic, name)| (topic.to_owned(), name.to_owned())).into()).pass(&mut config);
 
-/// Kafka rejects topics that differ only in these two characters.
-fn comparable(topic: &str) -> String {
-    topic.replace('.', "_")
+        assert_eq!(FormerTables::of(&config).into_topics(), [("s.b".to_owned(), "p.a".to_owned())].into());
+    }
 }

@@ -132,7 +132,7 @@ pub struct Column {
 
 impl Column {
     /// Its type with the modifier.
-    pub(crate) fn kind(&self) -> TypeKind {
+    pub fn kind(&self) -> TypeKind {
         (self.type_id, self.type_modifier)
     }
 
@@ -179,7 +179,8 @@ impl Table {
         later.columns.iter().filter(is_doubtful).map(|column| (later.id, column.number)).collect()
     }
 
-    pub(crate) fn column(&self, number: i32) -> Option<&Column> {
+    /// The column with this number.
+    pub fn column(&self, number: i32) -> Option<&Column> {
         self.columns.iter().find(|column| column.number == number)
     }
 

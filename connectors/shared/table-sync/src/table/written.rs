@@ -4,6 +4,7 @@
 
 use super::{
     identity::Table,
+    renames::Renames,
     type_rules::{TypeKind, TypeRules},
 };
 use levada_table_format::is_default;
@@ -29,6 +30,16 @@ pub enum Fact {
 impl Fact {
     fn key_of(table: &Table) -> Self {
         Self::Key(table.row_key().into_iter().map(str::to_owned).collect())
+    }
+
+    /// The same with other names for some columns.
+    pub fn renamed(&self, renames: &Renames) -> Self {
+        let renamed = |name: &String| renames.get(name).unwrap_or(name).clone();
+        match self {
+            Self::Key(names) => Self::Key(names.iter().map(renamed).collect()),
+            Self::Column(name, kind) => Self::Column(renamed(name), *kind),
+            Self::Partition(id) => Self::Partition(*id),
+        }
     }
 
     pub(crate) fn holds_for(&self, table: &Table) -> bool {
@@ -95,6 +106,13 @@ impl Written {
     /// Whether a fact holds for `table`, or has been reported.
     pub(crate) fn is_known(&self, fact: &Fact, table: &Table) -> bool {
         fact.holds_for(table) || self.reported.contains(fact)
+    }
+
+    /// Follows renames that the announcements carry. The facts have the names of the last scan.
+    pub(crate) fn rename(&mut self, renames: &Renames) {
+        for facts in [&mut self.pending, &mut self.reported, &mut self.recent] {
+            *facts = facts.iter().map(|fact| fact.renamed(renames)).collect();
+        }
     }
 
     pub(crate) fn begin_scan(&mut self) {
