@@ -110,6 +110,9 @@ pub enum Error {
     /// A table's row filter does not fit the columns that a read has found. The next attempt leaves it out if that lasts.
     #[error("table {0} is not read, because its row filter does not fit its columns")]
     Undecided(String),
+    /// A table has another name, and the scan that decides about its topic has failed.
+    #[error("table {0} was renamed or has taken another table's name, and the catalog can't be scanned for its topic")]
+    Unscanned(String),
     /// The task was asked to stop.
     #[error("the task was asked to stop")]
     Stopped,
@@ -222,6 +225,7 @@ impl Error {
             | Self::Protocol(_)
             | Self::Altered(_)
             | Self::Undecided(_)
+            | Self::Unscanned(_)
             | Self::NewGap
             | Self::AwaitsResumption(_)
             | Self::NoPrimary(_)

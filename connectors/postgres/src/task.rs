@@ -16,7 +16,7 @@ use levada_connector_api::{
     SourceTask, SourceTaskContext, packed::PackedBatch,
 };
 use levada_connector_debezium::{
-    gap_wait::GapWait, queue::Popped, redaction::is_redaction, stored_mismatch::StoredMismatch,
+    gap_wait::GapWait, offset::is_history, queue::Popped, redaction::is_redaction, stored_mismatch::StoredMismatch,
 };
 use std::{
     sync::{Arc, Mutex},
@@ -75,14 +75,14 @@ impl SourceTask for PostgresSourceTask {
         let holdback = Arc::new(Mutex::new(holdback));
         let restriction = Arc::new(RestrictionMemory::load(&typed.capture.topic_prefix, &offsets));
 
-        let is_optional =
-            |partition: &SourcePartition| is_redaction(partition) || is_bound(partition) || is_restriction(partition);
+        let is_optional = |partition: &SourcePartition| {
+            is_redaction(partition) || is_history(partition) || is_bound(partition) || is_restriction(partition)
+        };
         for (unused, _) in offsets.iter().filter(|(partition, offset)| is_optional(partition) && offset.is_empty()) {
             // A runtime that cannot delete an offset keeps it.
             let _ = context.store_offset(unused, None);
         }
-        let (table_changes, inbox) =
-            (Arc::new(TableChanges::load(&typed, filters.clone(), &*context)?), Arc::default());
+        let table_changes = Arc::new(TableChanges::load(&typed, &config, filters.clone(), Arc::clone(&context))?);
         if typed.preset.is_mirror() {
             handover.restore_copies(offset::histories(&typed.capture.topic_prefix, &offsets));
         }
@@ -92,7 +92,7 @@ impl SourceTask for PostgresSourceTask {
             filters,
             context,
             run_id,
-            inbox,
+            inbox: Arc::default(),
             problems,
             table_changes,
             restriction,

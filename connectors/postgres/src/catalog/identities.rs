@@ -342,6 +342,12 @@ pub(crate) async fn seen_position(sql: &Sql) -> Result<u64> {
     sql.row(ACTION, query).await?.map_or(Ok(0), |row| number(&row, 0))
 }
 
+/// The server's time, in milliseconds since the epoch.
+pub(crate) async fn server_time_ms(sql: &Sql) -> Result<i64> {
+    let query = "SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint";
+    sql.row(ACTION, query).await?.map_or(Ok(0), |row| number(&row, 0))
+}
+
 /// The relations among `oids` that certainly have no rows. One that cannot be read at once counts as having some.
 pub(crate) async fn empty_relations(sql: &Sql, oids: &BTreeSet<u64>) -> Result<BTreeSet<u64>> {
     let started = Instant::now();

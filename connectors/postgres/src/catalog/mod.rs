@@ -30,7 +30,8 @@ pub(crate) use generated::{ExpressionId, Generation, expression};
 pub(crate) use holder::Holder;
 pub(crate) use identification::{Identification, identifications};
 pub(crate) use identities::{
-    TableIdentity, empty_relations, filled_columns, identities, identities_of, recreated, seen_position, written_tables,
+    TableIdentity, empty_relations, filled_columns, identities, identities_of, recreated, seen_position,
+    server_time_ms, written_tables,
 };
 pub(crate) use listing::{ENTRIES, Entry, Listing, RESTRICTION_MARK, RESTRICTS, is_restricted};
 pub(crate) use names::{all_names, observe_names};

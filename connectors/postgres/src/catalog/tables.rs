@@ -64,6 +64,8 @@ pub(crate) struct TableInfo {
     pub has_children: bool,
     /// Columns in order.
     pub columns: Vec<CatalogColumn>,
+    /// The highest number that it has given to a column, which may be dropped.
+    pub highest: i16,
     /// Columns of the primary key.
     pub primary: Vec<String>,
     /// Columns of the replica identity's index.
@@ -106,6 +108,30 @@ impl TableInfo {
             _ => [&self.primary, &self.identity, &self.unique],
         };
         keys.into_iter().find(|key| !key.is_empty()).map_or(&[], |key| key)
+    }
+
+    /// The table with the names that its columns had earlier, by their numbers. `None` if those are its present ones.
+    pub(crate) fn with_names(&self, earlier: &BTreeMap<i32, String>) -> Option<Self> {
+        let name_of = |column: &CatalogColumn| match earlier.get(&column.number.into()) {
+            Some(name) => name.clone(),
+            // A later column must not be found by the name of an earlier one. No name has that character.
+            None if earlier.values().any(|name| *name == column.name) => format!("{}\0", column.name),
+            None => column.name.clone(),
+        };
+        let names: HashMap<_, _> = self.columns.iter().map(|column| (&column.name, name_of(column))).collect();
+        if names.iter().all(|(present, name)| *present == name) {
+            return None;
+        }
+
+        let mut table = self.clone();
+        let keys = [&mut table.primary, &mut table.identity, &mut table.unique].into_iter().flatten();
+        let listed = table.published.columns.iter_mut().flatten();
+        for name in table.columns.iter_mut().map(|column| &mut column.name).chain(keys).chain(listed) {
+            if let Some(earlier) = names.get(&*name) {
+                name.clone_from(earlier);
+            }
+        }
+        Some(table)
     }
 
     /// Whether these columns order the rows uniquely, and every change of a row includes them.
@@ -248,7 +274,7 @@ async fn heads(sql: &Sql, oids: &str, size: &str) -> Result<HashMap<u32, TableIn
         "SELECT n.nspname, c.relname, c.relkind, greatest(c.relpages, 0), greatest(c.reltuples, 0), \
          coalesce(pg_relation_filenode(c.oid), 0), \
          CASE WHEN c.relkind = 'p' THEN 0 ELSE {size} END, \
-         c.relreplident, c.oid, c.relkind = 'r' AND c.relhassubclass \
+         c.relreplident, c.oid, c.relkind = 'r' AND c.relhassubclass, c.relnatts \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = ANY ({oids})"
     );
     let mut infos = HashMap::new();
@@ -267,6 +293,7 @@ async fn heads(sql: &Sql, oids: &str, size: &str) -> Result<HashMap<u32, TableIn
             file: number(&row, 5)?,
             has_children: text(&row, 9)? == "t",
             columns: Vec::new(),
+            highest: number(&row, 10)?,
             primary: Vec::new(),
             identity: Vec::new(),
             unique: Vec::new(),

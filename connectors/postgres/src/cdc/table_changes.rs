@@ -6,17 +6,18 @@ use crate::{
     catalog::{self, Horizon, Revisions, TableId, TableIdentity},
     config::SourceConfig,
     datatype::{Codec, Placeholder, TYPE_RULES, TypeRegistry},
-    error::Result,
+    error::{Error, Result},
     filter::Filters,
     naming::Naming,
     net::Sql,
     offset,
     problems::Problems,
 };
-use levada_connector_api::{self as api, Checkpoint, Diagnostic, ErrorKind, SourceTaskContext};
+use levada_connector_api::{self as api, Checkpoint, Config, Diagnostic, ErrorKind, SourceTaskContext};
+use levada_connector_debezium::{announcements::approve, topics::TableTopics};
 use levada_table_sync::{
-    Column, ColumnRules, Continuity, Histories, LogDetails, RestoreSuspicion, Revision, Scan, StreamEvent, Table,
-    TableRecord, history::Announced, source::Copies,
+    Column, ColumnRules, Continuity, FormerTables, Histories, LogDetails, RestoreSuspicion, Revision, Scan,
+    StreamEvent, Table, TableRecord, consistency::Boundary, history::Announced, source::Copies,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -38,6 +39,9 @@ const ANNOUNCES_SCHEMAS_VERSION: u32 = 160_000;
 /// The histories of a task's tables. They outlive its readers.
 pub(crate) struct TableChanges {
     config: SourceConfig,
+    context: Arc<dyn SourceTaskContext>,
+    /// They get the routes of the histories.
+    topics: TableTopics,
     histories: Arc<Mutex<Histories>>,
     /// Whether the stream announces what the scans find.
     is_announcing: AtomicBool,
@@ -89,12 +93,18 @@ fn partition(config: &SourceConfig, table: String) -> api::SourcePartition {
 
 impl TableChanges {
     /// Loads the stored histories.
-    pub(crate) fn load(config: &SourceConfig, filters: Filters, context: &dyn SourceTaskContext) -> api::Result<Self> {
+    pub(crate) fn load(
+        config: &SourceConfig,
+        raw: &Config,
+        filters: Filters,
+        context: Arc<dyn SourceTaskContext>,
+    ) -> api::Result<Self> {
         let mut histories =
             Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?))
                 .archiving(config.preset.archives_partitions)
                 .of_change_log(config.resyncs_new_tables())
                 .announcing(config.preset.is_changes())
+                .inheriting(FormerTables::of(raw).into_topics())
                 .with_types(TYPE_RULES);
         // A mirror never forgets a dropped table, because another one with its name would overwrite its copy.
         for table in if config.preset.is_mirror() { Vec::new() } else { histories.prune() } {
@@ -103,6 +113,10 @@ impl TableChanges {
                 break;
             }
         }
+
+        let topics = filters.topics.clone();
+        topics.follow(&histories);
+
         let scanner = Scanner {
             filters,
             naming: Naming::new(&config.capture, &config.events),
@@ -116,6 +130,8 @@ impl TableChanges {
         };
         Ok(Self {
             config: config.clone(),
+            context,
+            topics,
             raised: Mutex::new(histories.raised_identities()),
             histories: Arc::new(Mutex::new(histories)),
             is_announcing: AtomicBool::new(false),
@@ -139,13 +155,14 @@ impl TableChanges {
     /// See [`Histories::store_announced`]. The runtime must get these states together with their records.
     pub(crate) fn store_announced(&self, states: Vec<(String, Announced)>) {
         if !states.is_empty() {
-            self.histories().store_announced(states);
+            self.histories().store_announced(states, now_ms());
         }
     }
 
     /// Notes whether the stream announces what the scans find.
     pub(crate) fn set_announcing(&self, is_announcing: bool) {
         self.is_announcing.store(is_announcing, Ordering::Relaxed);
+        self.histories().set_announced(is_announcing);
     }
 
     /// Whether the topic of a gone table, or of one that was `read`, has yet to be told what a scan has found.
@@ -217,6 +234,10 @@ impl TableChanges {
         let mut checkpoints = Vec::new();
 
         for (table, offset) in histories.take_unstored() {
+            if offset.is_empty() {
+                self.uncommitted().remove(&table);
+            }
+
             let partition = partition(&self.config, table);
             if let Some(record) = TableRecord::parse(&partition, &offset) {
                 self.uncommitted().insert(record.table, record.revision);
@@ -254,6 +275,7 @@ impl TableChanges {
     /// The members, each with what its history means for a resynchronization.
     pub(crate) fn with_histories(&self, members: Arc<[Member]>) -> Arc<[Member]> {
         let histories = self.histories();
+        let members = Member::routed(members, histories.routes());
         let omitting: BTreeSet<_> = histories.with_omitted_rows().collect();
         if omitting.is_empty() && !members.iter().any(|member| histories.forbids_resync(&member.name)) {
             return members;
@@ -267,9 +289,58 @@ impl TableChanges {
         members.iter().map(with_history).collect()
     }
 
-    /// The tables whose consumers show values that a later rule hides.
+    /// The tables whose consumers show values that a later rule hides, also under the names that a listing may still have.
     pub(crate) fn exposed_tables(&self) -> BTreeSet<String> {
-        self.histories().with_exposed_rows().map(str::to_owned).collect()
+        let histories = self.histories();
+        let routes = histories.routes();
+
+        let mut names = BTreeSet::new();
+        for name in histories.with_exposed_rows() {
+            let is_own = |former: &&String| routes.named(former).is_some_and(|route| route.name == name);
+            names.extend(routes.named(name).into_iter().flat_map(|route| &route.former_names).filter(is_own).cloned());
+            names.insert(name.to_owned());
+        }
+        names
+    }
+
+    /// Gives the tables of a boundary the names of their histories. The stream learns of a rename only from a later listing.
+    pub(crate) fn rename_in(&self, boundary: &mut Boundary) {
+        let routes = self.topics.routes();
+        if !routes.has_moves() {
+            return;
+        }
+
+        let present = |name: String| routes.named(&name).map(|route| route.name.clone()).unwrap_or(name);
+        let unsettled = std::mem::take(&mut boundary.unsettled).into_iter();
+        boundary.unsettled = unsettled.map(|(name, reason)| (present(name), reason)).collect();
+        boundary.resending = std::mem::take(&mut boundary.resending).into_iter().map(present).collect();
+    }
+
+    /// Scans the catalog if the topic of an announced table depends on that. Its name would have the topic `named`.
+    pub(crate) async fn decide_topic(
+        &self,
+        sql: &Sql,
+        version: u32,
+        (oid, table): (u32, &TableId),
+        named: &str,
+        problems: &Problems,
+    ) -> Result<()> {
+        let name = table.to_string();
+        if !self.config.resyncs_new_tables() || !self.topics.routes().needs_scan(oid.into(), &name, named) {
+            return Ok(());
+        }
+
+        let awaited = self.histories().next_scan();
+        self.scan(sql, version, Continuity::Streamed, problems).await?;
+
+        let mut histories = self.histories();
+        if histories.observed_scan() < awaited {
+            return Err(Error::Unscanned(table.quoted()));
+        }
+
+        histories.note_interim_name(oid.into(), &name);
+        self.topics.follow(&histories);
+        Ok(())
     }
 
     /// Whether a table with this name has been captured.
@@ -385,7 +456,8 @@ impl TableChanges {
 
         // The first scan of a task precedes its read of the new tables.
         let reads_new = scanner.paused_until.is_none() && config.snapshot.new_tables != "off";
-        let members = if revision.is_some() { identities.iter().map(member).collect() } else { Arc::default() };
+        let members: Arc<[_]> =
+            if revision.is_some() { identities.iter().map(member).collect() } else { Arc::default() };
         for table in identities {
             scan.added_later.extend((table.is_listed && !reads_new).then_some(table.oid));
             let wanted = scanner.naming.table(&table.schema, &table.name);
@@ -396,10 +468,10 @@ impl TableChanges {
             let generated = if is_overridden { Vec::new() } else { completed_columns(config, &table) };
             let masks = scanner.masks(&table);
             let mut captured = scanner.captured_part(table.clone(), &generated);
+            captured.column_versions = versions;
             if scan.resyncs_new {
                 add_log_details(&mut captured, &table);
                 captured.omissions.extend(other_key);
-                captured.column_versions = versions;
                 let mut omitted: BTreeSet<_> = captured.column_versions.keys().copied().collect();
                 omitted.retain(|number| captured.columns.iter().all(|column| column.number != *number));
                 captured.rules = Some(ColumnRules { omitted, masks });
@@ -410,6 +482,19 @@ impl TableChanges {
                 }
             }
             scan.tables.insert(name, (topic, captured));
+        }
+
+        let is_selected =
+            |name: &str| name.split_once('.').is_some_and(|(schema, name)| scanner.filters.table(schema, name));
+        let mut unpublished = BTreeMap::new();
+        if config.preset.is_changes() {
+            let absent =
+                self.histories().absent_from(&scan).filter(|name| is_selected(name)).map(str::to_owned).collect();
+            unpublished = catalog::tables_named(sql, &absent).await?;
+
+            scan.unpublished = unpublished.keys().cloned().collect();
+            scan.time_ms = catalog::server_time_ms(sql).await?;
+            self.follow_names(&scan).await?;
         }
 
         // Another server has other transaction ids.
@@ -423,25 +508,35 @@ impl TableChanges {
         let doubtful = self.histories().relations_to_probe(&scan);
         let empty = catalog::empty_relations(sql, &doubtful).await?;
         scan.emptied = catalog::written_tables(sql, &(&empty & &scan.added_later)).await?;
-        let is_selected =
-            |name: &str| name.split_once('.').is_some_and(|(schema, name)| scanner.filters.table(schema, name));
-        let mut absent = BTreeSet::new();
-        if config.checks_boundaries() {
-            absent.extend(self.histories().absent_from(&scan).filter(|name| is_selected(name)).map(str::to_owned));
-        }
-        let unpublished = catalog::tables_named(sql, &absent).await?;
+        unpublished.retain(|_, _| config.checks_boundaries());
         {
             let mut histories = self.histories();
             histories.report_unfollowed_renames(version >= ANNOUNCES_SCHEMAS_VERSION, now_ms());
             histories.observe(&scan, &empty, is_selected, now_ms());
             histories.mark_renames_followed();
             histories.note_successors(&unpublished);
+            self.topics.follow(&histories);
         }
 
-        *self.scanned() = Scanned { revision, members };
+        *self.scanned() = Scanned { revision, members: Member::routed(members, &self.topics.routes()) };
         scanner.continuity = Continuity::Streamed;
         scanner.has_observed = true;
         scanner.horizon = horizon;
+        Ok(())
+    }
+
+    /// Gives each history to the table that has its topic in `scan`, as far as the worker allows that.
+    async fn follow_names(&self, scan: &Scan) -> Result<()> {
+        let mut kept = self.histories().kept_topics(scan);
+        if !kept.is_empty() {
+            let context = Arc::clone(&self.context);
+            let approved = tokio::task::spawn_blocking(move || approve(&*context, kept)).await;
+            kept = approved.ok().and_then(api::Result::ok).ok_or(Error::Stopped)?;
+        }
+
+        let mut histories = self.histories();
+        histories.follow_names(scan, &kept);
+        self.topics.follow(&histories);
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The source's side of a verification: barriers, and the captured rows as events. It uses neither the slot nor the task.
 
 use super::{
-    machine::{Capture, Planner, emit_repair, is_read_when_joining, lost_position, take_absence},
+    machine::{Capture, Member, Planner, emit_repair, is_read_when_joining, lost_position, take_absence},
     server::{self, Database, Published},
     shell::wall_time,
 };
@@ -171,7 +171,8 @@ async fn unnoticed(
     known: &BTreeSet<u32>,
 ) -> Result<BTreeSet<String>> {
     let published = Published::load(sql, &config.streaming.publication_name, filters).await?;
-    let noticed = published.members.iter().filter(|member| known.contains(&member.token));
+    let members = Member::routed(published.members, &filters.topics.routes());
+    let noticed = members.iter().filter(|member| known.contains(&member.token));
     let noticed: BTreeSet<_> = noticed.map(|member| member.oid).collect();
 
     let is_read = is_read_when_joining(&config.snapshot);

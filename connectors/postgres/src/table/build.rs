@@ -3,7 +3,7 @@
 
 use super::{ColumnPlan, KeyPart, KeyPlan, Labels, Table, parameters};
 use crate::{
-    catalog::{CatalogColumn, TableInfo},
+    catalog::{CatalogColumn, TableId, TableInfo},
     config::TypesConfig,
     datatype::{
         Codec, Decode, Kind, Placeholder, TypeRegistry, default_value, is_computed, is_generated, length_and_scale,
@@ -136,13 +136,19 @@ impl Builder {
         self.filters.redaction.announced_filter(relation.oid.into(), (&relation.schema, &relation.name), &columns)
     }
 
-    /// The topic of a table.
-    pub(crate) fn topic(&self, id: &crate::catalog::TableId) -> Arc<str> {
-        self.topic_of(&id.schema, &id.name)
+    /// The topic of a name, which a renamed table may not have.
+    pub(crate) fn named_topic(&self, id: &TableId) -> Arc<str> {
+        self.filters.topics.choose(&id.schema, &id.name, self.naming.table(&id.schema, &id.name))
     }
 
-    fn topic_of(&self, schema: &str, name: &str) -> Arc<str> {
-        self.filters.topics.choose(schema, name, self.naming.table(schema, name))
+    /// The topic for the events of the table with this OID under a name.
+    pub(crate) fn topic(&self, oid: u32, id: &TableId) -> Arc<str> {
+        self.filters.topics.route(Some(oid.into()), &id.schema, &id.name, self.naming.table(&id.schema, &id.name))
+    }
+
+    /// The schema of a field with this type, before any mask.
+    pub(crate) fn field_schema(&self, types: &TypeRegistry, type_oid: u32, modifier: i32) -> Option<Schema> {
+        Some(Codec::of(&self.types_config, types, &self.placeholder, type_oid, modifier)?.schema)
     }
 
     /// The plan of a table. `info` is its current catalog entry, which may be newer than the announcement, or missing.
@@ -155,7 +161,7 @@ impl Builder {
         info: Option<&TableInfo>,
         types: &TypeRegistry,
     ) -> Table {
-        let topic = self.topic_of(&relation.schema, &relation.name);
+        let topic = self.topic(relation.oid, &TableId { schema: relation.schema.clone(), name: relation.name.clone() });
 
         // The catalog stops a table whose key cannot be sent. Rows from before a migration may have another key, and are
         // then sent without one (invariant 16).
@@ -223,7 +229,7 @@ impl Builder {
         let fields = columns.iter().enumerate().filter_map(in_value).collect();
         Table {
             oid: relation.oid,
-            id: crate::catalog::TableId { schema: schema.to_owned(), name: name.to_owned() },
+            id: TableId { schema: schema.to_owned(), name: name.to_owned() },
             envelope_schema: Arc::new(self.envelope(&topic, &value_schema)),
             schema_name: Str::from(schema),
             name: Str::from(name),
@@ -247,6 +253,7 @@ impl Builder {
             generated: Vec::new(),
             filter: None,
             mirrored: None,
+            numbers: None,
             templates: Default::default(),
             topic,
         }

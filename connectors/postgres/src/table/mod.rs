@@ -35,7 +35,7 @@ use levada_connector_debezium::{
     redaction::{CellTest, RowFilter},
     row_event::{EventLayout, Operation},
 };
-use levada_table_sync::{Fact, TypeKind};
+use levada_table_sync::{ColumnNumbers, Fact, TypeKind};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock},
@@ -90,6 +90,8 @@ pub(crate) struct Table {
     pub filter: Option<RowFilter>,
     /// What only the plan of a mirrored table has.
     pub mirrored: Option<Mirrored>,
+    /// The numbers of the columns in a change log's stream, if they are certain. Queries find renamed columns by them.
+    pub numbers: Option<ColumnNumbers>,
     /// The template of each operation's events, once there was one.
     pub templates: [OnceLock<Arc<RecordTemplate>>; Operation::COUNT],
 }
@@ -291,6 +293,11 @@ impl Table {
     pub(crate) fn unmasked_field(&self, place: usize) -> Option<&str> {
         self.columns.get(place)?.as_ref().filter(|plan| plan.mask.is_none())?;
         Some(&self.value_schema.fields.get(self.field_at(place)?)?.name)
+    }
+
+    /// The column names of a row in the stream, which lacks the unsent ones.
+    pub(crate) fn streamed_names(&self) -> Vec<String> {
+        self.names.iter().take(self.names.len().saturating_sub(self.unsent)).cloned().collect()
     }
 
     /// The column names of a received row.

@@ -9,12 +9,10 @@ use crate::{
 use levada_connector_api::Field;
 use levada_table_format::records::Family;
 use levada_table_sync::{Outline, OutlineColumn};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-/// The outline of a plan. `info` is the table's present catalog entry, which may be newer than the plan, or missing.
+/// The outline of a plan. `info` is the table's own catalog entry, which may be newer than the plan, or missing.
 pub(crate) fn outline(table: &Table, info: Option<&TableInfo>, types: &TypeRegistry) -> Outline {
-    // A partition's entry has other numbers and another key than its table.
-    let info = info.filter(|info| info.id == table.id);
     let plan_at = |place: usize| table.columns.get(place)?.as_ref();
 
     let key_places = table.key_places.iter().filter(|place| plan_at(**place).is_some());
@@ -49,5 +47,8 @@ pub(crate) fn outline(table: &Table, info: Option<&TableInfo>, types: &TypeRegis
         key_schema: table.key_schema().cloned(),
         row_key: info.map(|_| table.written_key()),
         columns: table.fields.iter().zip(&table.value_schema.fields).chain(key_only).filter_map(column).collect(),
+        streamed: None,
+        catalog: None,
+        earlier_types: BTreeMap::new(),
     }
 }

@@ -58,6 +58,7 @@ fn catalog(columns: &[(i16, &str, u32)]) -> TableInfo {
         pages: 0,
         rows: 0.0,
         file: 1,
+        highest: 0,
         columns: columns.iter().map(column).collect(),
         primary: vec!["id".to_owned()],
         identity: Vec::new(),

@@ -7,7 +7,10 @@
 //!
 //! All that gives the topic of a *name*. In a change log, a renamed table keeps another one, which its history has.
 
-use crate::{offset::{histories, partition}, redaction::RETAINED};
+use crate::{
+    offset::{histories, partition},
+    redaction::RETAINED,
+};
 use levada_connector_api::{Config, Preset, SourceOffset, SourcePartition, verify::StoredOffsets};
 use levada_table_sync::{ClusterTopics, Histories, TableRecord, UsedTopics, free_topic, hashed_topic, history::Routes};
 use std::{
@@ -95,7 +98,11 @@ pub struct TableTopics(Arc<Mutex<State>>);
 impl TableTopics {
     /// The topics of a task with this configuration.
     pub(crate) fn new(raw: &Config) -> Self {
-        let rules = Rules { separates_tables: !Preset::Mirror.is_selected(raw), keeps_topics: Preset::Changes.is_selected(raw), cluster: ClusterTopics::of(raw) };
+        let rules = Rules {
+            separates_tables: !Preset::Mirror.is_selected(raw),
+            keeps_topics: Preset::Changes.is_selected(raw),
+            cluster: ClusterTopics::of(raw),
+        };
         Self(Arc::new(Mutex::new(State::new(rules))))
     }
 

@@ -531,6 +531,7 @@ impl Reads {
             Purpose::Copy(_) => self.mirrored.emit(capture, &mut self.scheduler.parts, block, now.wall),
             Purpose::Load(_) => self.loads.emit(capture, &mut self.scheduler.parts, block),
             _ => {
+                capture.announce_rows(&block.part.plan.source.table, &block.part.plan.source.info);
                 self.chunks.emit(capture, block.part, block.rows, now.wall.micros())?;
                 Ok(())
             }

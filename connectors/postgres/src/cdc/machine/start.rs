@@ -404,6 +404,7 @@ impl Start {
         if self.capture.config.resyncs_new_tables() && (reads_all_again || self.resumed_after.is_some()) {
             ledger.refills.note_gap();
         }
+        ledger.follow_renames(&publication.members);
         if self.capture.load_limits.is_none() {
             self.convert_loads(&mut ledger, &publication.members);
         }

@@ -20,6 +20,7 @@ mod names;
 mod old_rows;
 mod overlap;
 mod relations;
+mod renames;
 mod rows;
 pub(super) mod scan_pacer;
 mod signals;
@@ -36,6 +37,7 @@ use self::{
     old_rows::OldRows,
     overlap::Overlap,
     relations::{Relations, WaitingRow},
+    renames::PlannedRoutes,
     rows::changed_tables,
     signals::Signals,
     throttle::ReadThrottle,
@@ -93,6 +95,7 @@ pub(crate) struct Stream {
     transactions: Transactions,
     relations: Relations,
     names: Names,
+    routes: PlannedRoutes,
     /// Only a source with row filters fills it.
     old_rows: OldRows,
     /// The position of the last change for which the labels of a row filter were looked up.
@@ -166,6 +169,7 @@ impl Stream {
             transactions,
             relations: Relations::default(),
             names: Names::new(members),
+            routes: PlannedRoutes::default(),
             old_rows: OldRows::default(),
             relabeled_at: None,
             mirror: capture.config.preset.is_mirror().then(Mirror::default),
@@ -631,7 +635,10 @@ impl Stream {
         let commands = match response {
             Response::Parents(parents) => Vec::from_iter(self.relations.parents_listed(capture, parents)),
             Response::Described(info) => {
-                let Some(row) = self.relations.described(capture, info)? else { return Ok(()) };
+                let row = self.relations.described(capture, info)?;
+                self.routes.follow(capture, &self.relations, &mut self.names);
+
+                let Some(row) = row else { return Ok(()) };
                 return self.message(row.lsn, &row.message, Message::parse(&row.message)?, now);
             }
             Response::Snapshot(snapshot) => {
@@ -699,6 +706,9 @@ impl Stream {
                 Vec::new()
             }
             Response::Members(members) => {
+                self.routes.follow(capture, &self.relations, &mut self.names);
+                capture.ledger.follow_renames(&members);
+
                 let members = self.names.listed(capture, members);
                 self.reads.members_listed(capture, &members, now);
                 let scheduler = &mut self.reads.scheduler;

@@ -68,7 +68,7 @@ impl Prober {
                 && !loaded.loads.contains_key(&member.oid)
                 && !loaded.requested.contains(&member.name)
         };
-        let members = shared.members();
+        let members = Member::routed(shared.members(), &settings.filters.topics.routes());
         let read = members.iter().filter(is_read).map(|member| member.name.as_str()).collect();
         let is_settled = !settings.table_changes.owes_announcement(&read) && settings.table_changes.is_settled();
 

@@ -18,7 +18,7 @@ use crate::{
     pattern::Patterns,
     pgoutput::{Relation, Transcoder},
     preparation::{Access, Alteration},
-    table::{Table, outline},
+    table::Table,
     table_reports::transaction,
 };
 use levada_connector_api::{ErrorKind, Remedy};
@@ -223,7 +223,7 @@ impl<'a> Database<'a> {
         for info in self.published_definitions(oids).await? {
             let table = self.plan_observed(&info, planner).await?;
             if !table.is_undecided() {
-                outlines.push(outline(&table, Some(&info), &planner.types));
+                outlines.push(planner.outline(&table, Some(&info)));
             }
         }
         Ok(outlines)

@@ -45,6 +45,7 @@ struct Names {
 
 /// A table as the catalog has it now.
 struct PresentTable {
+    id: TableId,
     /// Its own rows in SQL, without those of inheriting tables.
     rows: String,
     /// The name and the type of each column, by its number.
@@ -204,13 +205,14 @@ fn transaction(database: &Database<'_>, wanted: &WantedValues, present: &HashMap
         let names = present.and_then(|present| present_names(wanted, own, present));
         statements.extend(names.map(|names| statement(&names, &wanted.keys)));
     } else {
-        let mut names = announced_names(wanted);
+        let renamed = present.and_then(|present| Some((renamed_names(wanted, present)?, &present.id)));
+        let (mut names, id) = renamed.unwrap_or_else(|| (announced_names(wanted), &table.id));
         if let Some(present) = present.filter(|present| wanted.source == ValueSource::Version && present.is_readable) {
             names.fields.extend(version_fields(table, present));
         }
 
         // A hidden row would count as deleted, and its event would keep the placeholder.
-        statements.push(require_all_rows(&table.id.quoted()));
+        statements.push(require_all_rows(&id.quoted()));
         statements.push(statement(&names, &wanted.keys));
     }
 
@@ -234,6 +236,7 @@ fn evaluation(database: &Database<'_>, wanted: &WantedValues) -> Option<String> 
 /// The expressions that [`Table::decode_version`] reads. A column that has changed since the event is null.
 fn version_fields(table: &Table, present: &PresentTable) -> Vec<String> {
     let field = |(_, name, kind): (usize, &str, TypeKind)| {
+        let name = present_name(table, present, name).unwrap_or(name);
         if present.kinds.get(name) != Some(&kind) {
             return "NULL".to_owned();
         }
@@ -277,9 +280,38 @@ fn announced_names(wanted: &WantedValues) -> Names {
     }
 }
 
-/// The requested tables that still exist, by OID, if they are mirrored or their versions are read. The query waits for no lock.
+/// The name that a column of a change log has now. `None` if it was dropped.
+fn present_name<'a>(table: &Table, present: &'a PresentTable, name: &'a str) -> Option<&'a str> {
+    // The stream lacks generated columns, and so their numbers.
+    let Some(number) = table.numbers.as_ref()?.number_of(name) else { return Some(name) };
+    present.columns.get(&number).map(|(name, _)| name.as_str())
+}
+
+/// The names that a change log's table has now. No read follows a rename, so its earlier events need their values.
+/// `None` if its columns are not numbered, or if a requested one was dropped.
+fn renamed_names(wanted: &WantedValues, present: &PresentTable) -> Option<Names> {
+    let table = &wanted.table;
+    table.numbers.as_ref()?;
+
+    let field =
+        |field: &usize| Some(format!("t.{}", identifier(present_name(table, present, table.field_column(*field))?)));
+    let part = |(name, kind): (String, String)| Some((present_name(table, present, &name)?.to_owned(), kind));
+    let tested = |number: usize| present.columns.get(&(number as i32)).map(|(name, _)| identifier(name));
+
+    Some(Names {
+        table: present.rows.clone(),
+        fields: wanted.fields.iter().map(field).collect::<Option<_>>()?,
+        key: announced_names(wanted).key.into_iter().map(part).collect::<Option<_>>()?,
+        condition: table.filter_sql(|test| Some(format!("t.{}", tested(test.number)?))),
+    })
+}
+
+/// The requested tables that still exist, by OID, if their columns are numbered or their versions are read. The query waits for no lock.
 async fn present_tables(sql: &Sql, requested: &[WantedValues]) -> Result<HashMap<u32, PresentTable>> {
-    let is_needed = |wanted: &&WantedValues| wanted.table.mirrored.is_some() || wanted.source == ValueSource::Version;
+    let is_needed = |wanted: &&WantedValues| {
+        let is_numbered = wanted.table.numbers.is_some() && wanted.source != ValueSource::Formula;
+        wanted.table.mirrored.is_some() || is_numbered || wanted.source == ValueSource::Version
+    };
     let oids: Vec<_> = requested.iter().filter(is_needed).map(|wanted| wanted.table.oid).collect();
     let mut tables = HashMap::new();
     if oids.is_empty() {
@@ -297,7 +329,7 @@ async fn present_tables(sql: &Sql, requested: &[WantedValues]) -> Result<HashMap
         let only = if text(&row, 3)? == "p" { "" } else { "ONLY " };
         let is_readable = field(&row, 9)? == Some("t");
         let rows = format!("{only}{}", id.quoted());
-        let new = || PresentTable { rows, columns: HashMap::new(), kinds: HashMap::new(), is_readable };
+        let new = || PresentTable { id, rows, columns: HashMap::new(), kinds: HashMap::new(), is_readable };
 
         let table = tables.entry(number(&row, 0)?).or_insert_with(new);
         table.columns.insert(number(&row, 4)?, (text(&row, 5)?.to_owned(), text(&row, 6)?.to_owned()));

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     catalog::{self, Holder},
     cdc::{
-        machine::{Capture, Due, PublicationFacts, Restart, Start, StartCommand},
+        machine::{Capture, Due, Member, PublicationFacts, Restart, Start, StartCommand},
         monitor,
         server::{self, Database, SnapshotSession},
         settings::{GAP_PROBLEM, Settings},
@@ -185,7 +185,8 @@ async fn open_stream<'a>(
                 shared.progress.set_server(&server.system, since_ms, now_ms);
 
                 let read = start.tables_read_on_resume();
-                let (publication, mut published) = server::publish(settings, database, &tables, filters, read).await?;
+                let (mut publication, mut published) =
+                    server::publish(settings, database, &tables, filters, read).await?;
                 if let Some(stored) = start.stored().and_then(|position| position.published.as_ref()) {
                     published.forget_moves_after(stored);
                 }
@@ -196,6 +197,7 @@ async fn open_stream<'a>(
                     .await?;
                 start.capture.exposed_tables = settings.table_changes.exposed_tables();
                 shared.set_published(published);
+                publication.members = Member::routed(publication.members, &settings.filters.topics.routes());
                 start.published(publication, wall_time())
             }
             StartCommand::ListHeldCommits => start.held_commits_listed(&database.held_commits().await?, wall_time()),

@@ -2,7 +2,7 @@
 
 use super::{boundaries, context::Context, mirror, parts::PartSessions, replication::ReplicationLink, snapshot};
 use crate::{
-    catalog,
+    catalog::{self, TableId},
     cdc::{
         files::{SignalFile, SpillFiles},
         machine::{
@@ -308,6 +308,7 @@ impl Driver<'_> {
             Admission::Covered => {
                 let read = self.machine.capture.ledger.members.0.as_ref().map(|loaded| &*loaded.members);
                 gate.complete(&mut boundary, &self.around.settings.table_changes.scanned_members(), read);
+                self.around.settings.table_changes.rename_in(&mut boundary);
                 delivery.boundary = Some(boundary);
             }
             Admission::Deferred(until) => self.machine.defer_boundary(until),
@@ -344,7 +345,19 @@ async fn run_query(
             database.reconnect_if_closed().await?;
             Response::Parents(catalog::above(&database.sql, oid).await?)
         }
-        Query::Describe(relation) => Response::Described(database.describe(&relation, planner).await?),
+        Query::Describe(relation) => {
+            let info = database.describe(&relation, planner).await?;
+
+            let Settings { config, table_changes, problems, .. } = around.settings;
+            if config.preset.is_changes() && planner.captures(&relation) {
+                let table = TableId { schema: relation.schema, name: relation.name };
+                let named = planner.builder.named_topic(&table);
+                let announced = (relation.oid, &table);
+                Box::pin(table_changes.decide_topic(&database.sql, database.version, announced, &named, problems))
+                    .await?;
+            }
+            Response::Described(info)
+        }
         Query::Names(used) => {
             let snapshot = database.snapshot().await?;
             let mut scan = NameScan::new(snapshot, used, catalog::all_tables(&database.sql).await?);

@@ -259,6 +259,22 @@ impl Announcer {
         self.finish(histories, draft, is_needed.then_some(announcement))
     }
 
+    /// The announcements that have to precede further rows of a read, whose table may have been migrated since it began.
+    pub fn before_rows(&mut self, histories: &Histories, outline: &Outline) -> Vec<SourceRecord> {
+        let mut draft = self.draft(histories, outline);
+        let announced = draft.state.numbering.as_ref().and_then(|numbering| numbering.columns.as_ref());
+        if announced.zip(outline.catalog.as_ref()).is_none_or(|(announced, read)| announced.names == read.names) {
+            return Vec::new();
+        }
+
+        let announcement = self.describe(&mut draft);
+        let is_needed = draft.state.layout_digest != Some(layout_digest(&announcement));
+
+        // These rows may be older than the last announcement, which then has to be repeated after them.
+        draft.state.is_partial |= is_needed;
+        self.finish(histories, draft, is_needed.then_some(announcement))
+    }
+
     /// Whether a table's consumers have all that is known about it, and none of that makes their rows wrong. A source that
     /// announces nothing could not tell them, so it vouches for no table.
     pub fn vouches_for(&self, histories: &Histories, name: &str) -> bool {
@@ -272,7 +288,8 @@ impl Announcer {
     pub fn before_resync(&mut self, histories: &Histories, outline: &Outline) -> Vec<SourceRecord> {
         if let Some(entry) = histories.entry_for(outline).filter(|_| self.marking.is_some()) {
             let history = entry.history;
-            let mut state = Announced { faults: history.findings.faults, lacks_mark: false, ..self.states.of(entry).clone() };
+            let mut state =
+                Announced { faults: history.findings.faults, lacks_mark: false, ..self.states.of(entry).clone() };
             note_repair(history, history.revision(), &mut state);
             self.note_truncation(histories, entry, state);
         }
@@ -344,7 +361,8 @@ impl Announcer {
             let state = self.states.of(entry);
             let has_findings = history.findings.changes != state.changes || state.is_partial;
 
-            let table = DueTable { name: name.to_owned(), id: None, findings: history.findings, version: state.version };
+            let table =
+                DueTable { name: name.to_owned(), id: None, findings: history.findings, version: state.version };
             if history.is_gone {
                 return has_findings.then_some(table);
             }
@@ -499,7 +517,12 @@ impl Announcer {
         records
     }
 
-    fn announce_gone(&mut self, histories: &Histories, entry: Entry<'_>, state: &mut Announced) -> Option<SourceRecord> {
+    fn announce_gone(
+        &mut self,
+        histories: &Histories,
+        entry: Entry<'_>,
+        state: &mut Announced,
+    ) -> Option<SourceRecord> {
         let announcement = of_gone(entry, state, histories.successor_of(entry.history).cloned());
         let key_schema = state.key.clone().map(StoredSchema::into_schema);
 

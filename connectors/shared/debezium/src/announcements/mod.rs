@@ -5,7 +5,7 @@
 //! | Place | Call | What is announced |
 //! |---|---|---|
 //! | Before a change with a new plan | [`Announcer::before_change`] | other columns, with the mark `begin` if they make the topic wrong |
-//! | Before a read | [`Announcer::before_read`], [`Announcer::before_resync`] | the table, also if it is empty or unchanged |
+//! | Before a read | [`Announcer::before_read`], [`Announcer::before_resync`], [`Announcer::before_rows`] | the table, also if it is empty or unchanged |
 //! | Between two transactions | [`Announcer::due`], [`Announcer::reached`], [`Announcer::end_markers`] | what scans have found, what the worker [requests](Announcer::request), and the ends of repairs |
 //!
 //! The state belongs to the topic, which a table keeps through a rename. A column keeps its number, so a rename needs no mark.

@@ -10,7 +10,9 @@ use levada_table_format::{
     calls::Marking,
     records::{Family, HoldEnd, RefillMark, TableAnnouncement},
 };
-use levada_table_sync::{AnnouncementRequest, Column, ColumnNumbers, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table};
+use levada_table_sync::{
+    AnnouncementRequest, Column, ColumnNumbers, Fact, Histories, Outline, OutlineColumn, RepairEnd, Scan, Table,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -121,7 +123,8 @@ impl Source {
     /// A source that has announced the table `t`.
     fn with(columns: &[&str]) -> Self {
         let mut source = Self::upgraded(columns);
-        let records = source.announcer.before_read(&source.histories, &outline("t", &table(1, columns)), Reading::First);
+        let records =
+            source.announcer.before_read(&source.histories, &outline("t", &table(1, columns)), Reading::First);
         assert_eq!(records.len(), 1);
         source
     }
@@ -221,7 +224,9 @@ fn a_table_is_unwritten_until_its_first_event() {
 
 #[test]
 fn a_repeated_request_gets_one_announcement() {
-    for (mut source, version, first) in [(Source::with(&["id"]), 1, &["t id"][..]), (Source::upgraded(&["id"]), 0, &["t id previous", "t id"])] {
+    for (mut source, version, first) in
+        [(Source::with(&["id"]), 1, &["t id"][..]), (Source::upgraded(&["id"]), 0, &["t id previous", "t id"])]
+    {
         assert!(source.idle().is_empty());
 
         for expected in [first, &[]] {

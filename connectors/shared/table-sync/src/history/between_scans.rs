@@ -7,7 +7,10 @@ use super::{
     moves::{KeptTopic, Move, Placer},
 };
 use crate::{
-    change::{Certainty::Likely, Change, ChangeSubject, LogRepair, forget_tables::ForgetTables, restore_suspicion::RestoreSuspicion},
+    change::{
+        Certainty::Likely, Change, ChangeSubject, LogRepair, forget_tables::ForgetTables,
+        restore_suspicion::RestoreSuspicion,
+    },
     table::{identity::Column, outline::Outline, type_rules::TypeKind},
 };
 use std::{

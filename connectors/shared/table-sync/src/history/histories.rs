@@ -21,7 +21,10 @@ use crate::{
     },
 };
 use serde_json::{Map, Value};
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The limits on the histories of tables that no longer exist, and of those that are new (invariant 9).
 const MAX_GONE: usize = 1000;
@@ -98,7 +101,7 @@ impl Histories {
 
         // A history that has moved or was forgotten leaves an empty offset.
         let tables = stored.into_iter().filter(|(_, offset)| !offset.is_empty()).map(parse).collect();
-        let mut histories = Self { has_baseline, tables, ..Self::default() };
+        let mut histories = Self { tables, has_baseline, ..Self::default() };
         histories.identify_renamed(&renamed);
         histories
     }
@@ -376,7 +379,8 @@ impl Histories {
 
     /// The ids of the tables and partitions whose changes in `scan` matter only if they have rows.
     pub fn relations_to_probe(&self, scan: &Scan) -> BTreeSet<u64> {
-        let changes = scan.tables.iter().flat_map(|(name, (_, table))| self.changes(name, self.tables.get(name), table, scan));
+        let changes =
+            scan.tables.iter().flat_map(|(name, (_, table))| self.changes(name, self.tables.get(name), table, scan));
         changes.filter_map(|change| change.needs_rows_in).collect()
     }
 
@@ -497,7 +501,8 @@ impl Histories {
 
         history.adopt(topic.clone(), table.clone(), now_ms);
         let recent = self.recent.get(name).into_iter().flatten();
-        let recent = recent.filter(|column| !table.has_column_named(column) && !history.announced_renames.contains(*column));
+        let recent =
+            recent.filter(|column| !table.has_column_named(column) && !history.announced_renames.contains(*column));
         history.announced = recent.cloned().collect();
 
         let has_other_description = |known: &History| {
@@ -600,7 +605,9 @@ impl Histories {
 
         let mut names = BTreeMap::<_, BTreeSet<_>>::new();
         let earlier = self.tables.iter().map(|(name, history)| (name, &history.topic));
-        for (name, topic) in earlier.chain(scan.tables.iter().map(|(name, (named, _))| (name, self.topic_of(name, named)))) {
+        for (name, topic) in
+            earlier.chain(scan.tables.iter().map(|(name, (named, _))| (name, self.topic_of(name, named))))
+        {
             names.entry(topic).or_default().insert(name);
         }
 

@@ -58,8 +58,7 @@ impl RenamedColumns {
 
         let mut history = History { identity: Some(with_names_of(before, table)), ..known.clone() };
         history.former.retain(|name| !known.announced_renames.contains(name));
-        history.written.rename(&renames);
-        history.announced = known.announced.iter().map(|name| renames.get(name).unwrap_or(name).clone()).collect();
+        history.written.rename(&renames, table);
 
         Some(Self { history, renames, changes: changes.into_iter().map(announced).collect() })
     }

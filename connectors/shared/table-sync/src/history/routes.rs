@@ -99,7 +99,7 @@ impl Routes {
         let route = self.with_id(id)?;
 
         // A renamed table may have had further names between two scans.
-        let is_interim = !route.former_names.is_empty() && !self.by_name.contains_key(name);
+        let is_interim = route.first_name != route.name && !self.by_name.contains_key(name);
         (route.name == name || route.had_name(name) || is_interim).then_some(route)
     }
 

@@ -95,7 +95,8 @@ impl TableRecord {
     pub fn parse(partition: &SourcePartition, offset: &SourceOffset) -> Option<Self> {
         let (server, table) = Self::key(partition).filter(|_| !offset.is_empty())?;
         let history = History::deserialize(offset).ok()?;
-        let migrated = (history.unannounced.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
+        let migrated =
+            (history.unannounced.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
         let has_key = history.has_key();
         let is_keyless = !has_key && history.identity.is_some();
         let has_exposed_rows = history.has_exposed_rows;
@@ -110,8 +111,7 @@ impl TableRecord {
         let earlier_doubts = history.earlier_doubts;
         let is_read_with_children = history.identity.as_ref().is_some_and(|table| table.has_inherited_rows());
         let id = history.identity.as_ref().map(|table| table.id).or(history.findings.former_id);
-        let History { topic, named_topic, is_gone, has_archive, inherited_at, changes, written, .. } =
-            history;
+        let History { topic, named_topic, is_gone, has_archive, inherited_at, changes, written, .. } = history;
         let copy = TableCopy::from_offset(offset.clone());
         let was_complete = copy.was_complete();
         let has_deferred_change = copy.has_deferred_change;

@@ -34,7 +34,12 @@ fn by_count(known: &ColumnNumbers, streamed: &[String], present: &ColumnNumbers)
 fn by_name(known: Option<&ColumnNumbers>, streamed: &[String], present: Option<&ColumnNumbers>) -> Option<Vec<i32>> {
     let has_all = |columns: &&ColumnNumbers| columns.names.values().eq(streamed);
     if let Some(same) = known.filter(has_all).or(present.filter(has_all)) {
-        return Some(same.names.keys().copied().collect());
+        // The same names may be those from before a column took the name of a dropped one, or those from after that.
+        let has_passed = |(number, name): (&i32, &String)| {
+            let now = present.and_then(|present| present.number_of(name));
+            now.is_some_and(|now| now != *number && same.names.contains_key(&now))
+        };
+        return (!same.names.iter().any(has_passed)).then(|| same.names.keys().copied().collect());
     }
 
     let number = |name: &String| match [known, present].map(|columns| columns?.number_of(name)) {
@@ -75,6 +80,7 @@ mod tests {
             ("id a next", "id a", "id - a", Some(&[1, 3])),
             ("id a", "id a", "id - b", Some(&[1, 2])),
             ("id a", "id b", "id - b", Some(&[1, 3])),
+            ("id a next", "id a next", "id - a next", None),
             ("id a", "id x", "id - b", None),
             ("id - b", "id a", "id - b", None),
         ];
@@ -83,7 +89,7 @@ mod tests {
             let names: Vec<_> = streamed.split(' ').map(str::to_owned).collect();
             let found = number_columns(Some(&columns(known)), &names, Some(&columns(present)));
 
-            let numbers = found.map(|found| Vec::from_iter(found.names.into_keys()));
+            let numbers = found.map(|found| found.names.into_keys().collect::<Vec<_>>());
             assert_eq!(numbers.as_deref(), *expected, "{known} / {streamed} / {present}");
         }
     }

@@ -5,7 +5,14 @@ use super::{
     migration,
     table_copy::{SeenTable, StopCause, TableCopy},
 };
-use crate::{change::ChangeSubject, table::{matching::{Matcher, Placement}, topic_names::UsedTopics, type_rules::TypeRules}};
+use crate::{
+    change::ChangeSubject,
+    table::{
+        matching::{Matcher, Placement},
+        topic_names::UsedTopics,
+        type_rules::TypeRules,
+    },
+};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// A scan of the catalog.
@@ -99,7 +106,9 @@ impl<'a> Update<'a> {
             (Placement::Stays, Some(copy)) if copy.is_fed() => self.followed(copy, seen),
             (Placement::TakesOver { former, .. }, Some(copy)) => self.taken_over(copy, former, seen),
             (_, Some(copy)) => self.taken_over(copy, None, seen),
-            (Placement::Renamed(from), None) if let Some(copy) = known.by_name.get(from) => self.renamed(from, copy, seen),
+            (Placement::Renamed(from), None) if let Some(copy) = known.by_name.get(from) => {
+                self.renamed(from, copy, seen)
+            }
             (_, None) => self.new_copy(seen),
         }
     }

@@ -14,7 +14,10 @@ pub(crate) enum Placement<'a> {
     /// It has the same entry and the same name.
     Stays,
     /// It takes this entry from another table. It leaves its `former` one, unless another table takes that.
-    TakesOver { entry: &'a str, former: Option<&'a str> },
+    TakesOver {
+        entry: &'a str,
+        former: Option<&'a str>,
+    },
     /// It has this entry under another name.
     Renamed(&'a str),
     New,

@@ -108,10 +108,12 @@ impl Written {
         fact.holds_for(table) || self.reported.contains(fact)
     }
 
-    /// Follows renames that the announcements carry. The facts have the names of the last scan.
-    pub(crate) fn rename(&mut self, renames: &Renames) {
+    /// Follows the announced renames that lead to `table`. A fact has the names of the last scan, unless it is about a new
+    /// column that has taken one of them.
+    pub(crate) fn rename(&mut self, renames: &Renames, table: &Table) {
+        let renamed = |fact: &Fact| if fact.holds_for(table) { fact.clone() } else { fact.renamed(renames) };
         for facts in [&mut self.pending, &mut self.reported, &mut self.recent] {
-            *facts = facts.iter().map(|fact| fact.renamed(renames)).collect();
+            *facts = facts.iter().map(renamed).collect();
         }
     }
 

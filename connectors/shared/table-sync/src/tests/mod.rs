@@ -256,7 +256,9 @@ fn histories_are_bounded_and_their_times_increase() {
     let huge = migrated(|table| table.files = (0..100_000).map(|part| (part, part)).collect());
     assert!(!Source::with(huge).offsets["t"].contains_key("identity"));
 
-    let mut histories = Histories::load((0..1005).map(|number| (number.to_string(), Map::from_iter([("levada_topic".to_owned(), "p".into())]))));
+    let mut histories = Histories::load(
+        (0..1005).map(|number| (number.to_string(), Map::from_iter([("levada_topic".to_owned(), "p".into())]))),
+    );
     histories.observe(&scan(&[]), &BTreeSet::new(), |_| true, 100);
     assert_eq!(histories.prune().len(), 5);
 }

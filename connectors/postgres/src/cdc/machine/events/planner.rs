@@ -3,15 +3,15 @@
 use crate::{
     catalog::{CatalogColumn, TableId, TableInfo},
     config::SourceConfig,
-    datatype::TypeRegistry,
+    datatype::{TypeRegistry, built_in_type},
     filter::Filters,
     kinds::SHARED_TOPIC,
     pgoutput::{Relation, RelationColumn},
-    table::{Builder, Generated, Labels, Table},
+    table::{Builder, Generated, Labels, Table, outline},
 };
 use levada_connector_api::{Config, Diagnostic};
 use levada_connector_debezium::redaction::Treatment;
-use levada_table_sync::source::Copies;
+use levada_table_sync::{ColumnNumbers, Histories, Outline, TypeKind, source::Copies};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
@@ -121,6 +121,52 @@ impl Planner {
         table
     }
 
+    /// A plan's catalog entry, unless that is of a partition whose rows have its table's name. Such an entry has other numbers
+    /// and another key.
+    pub(crate) fn own_info<'a>(&self, table: &Table, info: Option<&'a TableInfo>) -> Option<&'a TableInfo> {
+        info.filter(|info| {
+            info.id == table.id || self.filters().topics.routes().has_topic(info.oid.into(), &table.topic)
+        })
+    }
+
+    /// The outline of a plan by which a table is read.
+    pub(crate) fn outline(&self, table: &Table, info: Option<&TableInfo>) -> Outline {
+        let info = self.own_info(table, info);
+        Outline { catalog: info.map(|info| self.column_numbers(info)), ..outline(table, info, &self.types) }
+    }
+
+    /// The outline of a plan for the stream, which gives no column numbers.
+    pub(crate) fn streamed_outline(&self, table: &Table, info: Option<&TableInfo>) -> Outline {
+        Outline { streamed: Some(table.streamed_names()), ..self.outline(table, info) }
+    }
+
+    /// The columns that the stream would have now.
+    fn column_numbers(&self, info: &TableInfo) -> ColumnNumbers {
+        let relation = Builder::announce(info, self.publishes_generated);
+        let sent: HashSet<_> = relation.columns.iter().map(|column| &column.name).collect();
+
+        let columns = info.columns.iter().filter(|column| sent.contains(&column.name));
+        let highest = info.columns.iter().map(|column| column.number).fold(info.highest, i16::max);
+        ColumnNumbers {
+            names: columns.map(|it| (it.number.into(), it.name.clone())).collect(),
+            highest: highest.into(),
+        }
+    }
+
+    /// Adds what the first announcement in the topic of an earlier release needs.
+    pub(crate) fn with_earlier_types(&self, histories: &Histories, outline: Outline) -> Outline {
+        let describe = |kind: TypeKind| {
+            let (type_id, modifier) = kind;
+            let type_oid = type_id as u32;
+            let schema = self.builder.field_schema(&self.types, type_oid, modifier)?;
+            Some((kind, (built_in_type(&self.types, type_oid, modifier), schema)))
+        };
+        Outline {
+            earlier_types: histories.earlier_types(&outline).into_iter().filter_map(describe).collect(),
+            ..outline
+        }
+    }
+
     /// Appends the captured generated columns that the stream lacks, if they can be computed, or read by the table's key.
     pub(crate) fn with_generated(&self, mut relation: Relation, info: &TableInfo) -> Relation {
         if self.override_of(&info.id).is_some() {
@@ -222,8 +268,8 @@ impl Planner {
     /// Reports the tables that have kept a shared topic from an earlier release.
     pub(crate) fn shared_topics(&self, captured: &[(u32, TableId)]) -> Vec<Diagnostic> {
         let mut topics = BTreeMap::<_, Vec<_>>::new();
-        for (_, id) in captured {
-            topics.entry(self.builder.topic(id)).or_default().push(id.quoted());
+        for (oid, id) in captured {
+            topics.entry(self.builder.topic(*oid, id)).or_default().push(id.quoted());
         }
 
         let report = |(topic, tables): (Arc<str>, Vec<String>)| {

@@ -129,6 +129,12 @@ impl Joins {
     ) -> Result<()> {
         self.due_at = now.elapsed;
         capture.ledger.members.end_read(read.is_ok());
+
+        // The snapshot skips a table that no longer has the requested name.
+        let is_skipped = |member: &&Member| capture.ledger.tables.whole_finished().all(|table| table != member.name);
+        let skipped = self.current.as_ref().filter(is_skipped).map(|member| member.oid);
+        capture.ledger.misread.extend(skipped);
+
         match read {
             Err(error @ (Error::Server { .. } | Error::Setup(_) | Error::Denied(_))) => {
                 capture.ledger.covered = None;

@@ -120,6 +120,10 @@ impl Loads {
         self.members = present.len();
         self.is_listed = true;
         for Member { oid, name, has_omitted_rows, .. } in present {
+            // The load of a renamed table continues from the ledger's progress, with queries for its present name.
+            if self.names.get(oid).is_some_and(|known| known != name) {
+                self.remove(capture, parts, *oid);
+            }
             if capture.ledger.members.load(*oid).is_some() && !self.oids.contains_key(name) {
                 self.names.insert(*oid, name.clone());
                 self.oids.insert(name.clone(), *oid);
@@ -267,7 +271,7 @@ impl Loads {
         change: &Change<'_>,
         open: Option<&Transaction>,
     ) -> ChangeOrder {
-        let Some(&oid) = self.oids.get(&table.id.to_string()) else { return ChangeOrder::Now };
+        let Some(oid) = self.load_of(table) else { return ChangeOrder::Now };
         let Some(load) = self.running.get_mut(&oid) else { return ChangeOrder::Now };
         let Some((id, plan)) = load.first_part.clone() else { return ChangeOrder::Now };
 
@@ -299,16 +303,24 @@ impl Loads {
         }
     }
 
+    /// The OID of the load in a plan's topic. The plan of a renamed table may have another name than the listing.
+    fn load_of(&self, table: &Table) -> Option<u32> {
+        let plan = self.running.get(&table.oid).and_then(|load| load.first_part.as_ref());
+        let is_own = plan.is_some_and(|(_, plan)| plan.source.table.topic == table.topic);
+
+        if is_own { Some(table.oid) } else { self.oids.get(&table.id.to_string()).copied() }
+    }
+
     /// Notes that the events of a change were sent.
     pub(crate) fn changed(&mut self, table: &Table, change: &Change<'_>) {
-        let name = table.id.to_string();
-        if !self.streamed_keys.is_watching(&name) {
+        let Some(name) = self.load_of(table).and_then(|oid| self.names.get(&oid)) else { return };
+        if !self.streamed_keys.is_watching(name) {
             return;
         }
 
         let rows = change.before().into_iter().chain(change.after());
         for key in rows.filter_map(|row| table.tuple_key(row, change.before())) {
-            self.streamed_keys.insert(&name, &key_columns(table), key);
+            self.streamed_keys.insert(name, &key_columns(table), key);
         }
     }
 
@@ -327,6 +339,8 @@ impl Loads {
         let Some(load) = self.running.get_mut(&oid) else { return Ok(()) };
 
         load.begin(capture, &part.plan, &mut self.streamed_keys);
+        capture.announce_rows(&part.plan.source.table, &part.plan.source.info);
+
         let start = capture.output.batch.records.len();
         load.emit(&mut capture.output, &part.plan, rows, &self.streamed_keys)?;
         oversized::check_rows(capture, start)?;

@@ -24,6 +24,11 @@ impl Announcements {
         self.with(Announcer::await_scan);
     }
 
+    /// Calls the announcer for a signal that changes the histories.
+    pub(crate) fn changing<T>(&mut self, call: impl FnOnce(&mut Announcer, &mut Histories) -> T) -> T {
+        call(&mut self.announcer, &mut self.histories.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Calls the announcer.
     pub(crate) fn with<T>(&mut self, call: impl FnOnce(&mut Announcer, &Histories) -> T) -> T {
         call(&mut self.announcer, &self.histories.lock().unwrap_or_else(PoisonError::into_inner))

@@ -18,7 +18,7 @@ use crate::{
     naming::Naming,
     offset::{MirrorProgress, Position},
     signal::TableRequest,
-    table::{Builder, Table, outline},
+    table::{Builder, Table},
 };
 use levada_connector_api::{Config, SourceRecord, cluster::Cluster, packed::PolledRecord};
 use levada_connector_debezium::{
@@ -215,32 +215,50 @@ impl Capture {
     /// Adds the announcement that has to precede a change with a new plan, if any.
     pub(crate) fn announce_change(&mut self, table: &Table, info: Option<&TableInfo>) {
         let reading = self.ledger.running_read(&table.id.to_string(), table.oid).unwrap_or(Reading::Done);
-        self.announce(table, info, |announcer, histories, outline| {
+        let outline = self.planner.streamed_outline(table, info);
+        self.announce(table, outline, |announcer, histories, outline| {
             announcer.before_change(histories, outline, reading)
         });
     }
 
     /// Adds the announcement that has to precede a read without a truncation, if any.
     pub(crate) fn announce_read(&mut self, table: &Table, info: &TableInfo, reading: Reading) {
-        self.announce(table, Some(info), |announcer, histories, outline| {
+        let outline = self.planner.outline(table, Some(info));
+        self.announce(table, outline, |announcer, histories, outline| {
             announcer.before_read(histories, outline, reading)
         });
+    }
+
+    /// Adds the announcement that has to precede the next rows of a part, if any.
+    pub(crate) fn announce_rows(&mut self, table: &Table, info: &TableInfo) {
+        if self.announcements.announcer.is_enabled() {
+            self.announce(table, self.planner.outline(table, Some(info)), Announcer::before_rows);
+        }
     }
 
     fn announce(
         &mut self,
         table: &Table,
-        info: Option<&TableInfo>,
-        decide: impl FnOnce(&mut Announcer, &Histories, &Outline) -> Option<SourceRecord>,
+        outline: Outline,
+        decide: impl FnOnce(&mut Announcer, &Histories, &Outline) -> Vec<SourceRecord>,
     ) {
         // The signal table has no history that could store what its topic was told.
         if !self.config.preset.is_changes() || self.config.signal_table().as_ref() == Some(&table.id) {
             return;
         }
 
-        let outline = outline(table, info, &self.planner.types);
-        let record = self.announcements.with(|announcer, histories| decide(announcer, histories, &outline));
-        self.output.batch.records.extend(record.map(Into::into));
+        let planner = &self.planner;
+        let routes = planner.filters().topics.routes();
+        let is_misrouted =
+            routes.with_id(table.oid.into()).is_some() && !routes.has_topic(table.oid.into(), &table.topic);
+        if is_misrouted && outline.streamed.is_none() {
+            self.ledger.misread.insert(table.oid);
+        }
+
+        let records = self
+            .announcements
+            .with(|announcer, histories| decide(announcer, histories, &planner.with_earlier_types(histories, outline)));
+        self.output.batch.records.extend(records.into_iter().map(Into::into));
     }
 
     /// Adds the truncation that precedes a read of all rows. That of a new mask takes effect at once (invariant 16).
@@ -253,7 +271,7 @@ impl Capture {
         if !in_parts || !self.announcements.with(|announcer, histories| announcer.vouches_for(histories, &name)) {
             self.ledger.refills.forbid_in_step(&name);
         }
-        self.announce(table, Some(info), Announcer::before_resync);
+        self.announce(table, self.planner.outline(table, Some(info)), Announcer::before_resync);
 
         let keeps_old_rows = self.announcements.announcer.marks_refills()
             && !self.output.emitter.skips("t")

@@ -31,6 +31,8 @@ pub(crate) struct SourceProgress {
     pub members: Members,
     /// The names of the members that cannot be read yet, because their changes may still go to the wrong topic.
     pub withheld: BTreeSet<String>,
+    /// The OIDs of the tables whose blocking read has met a new name before any scan, and so has missed their topics.
+    pub misread: BTreeSet<u32>,
     /// The refills that still need their end markers.
     pub refills: Refills,
     /// The upcoming changes that the initial snapshot already contains.
@@ -65,6 +67,8 @@ pub(crate) struct SourceProgress {
     stored_count: Option<TransactionCount>,
     server: Option<Origin>,
     publication: Option<u32>,
+    /// The names of the renamed members that this state has followed, by their OIDs.
+    followed_names: BTreeMap<u32, String>,
 }
 
 impl SourceProgress {
@@ -76,6 +80,7 @@ impl SourceProgress {
             denied: stored.denied,
             members: Members(stored.loaded),
             withheld: BTreeSet::new(),
+            misread: BTreeSet::new(),
             refills: stored.refills,
             log: stored.log,
             covered: stored.covered,
@@ -94,6 +99,7 @@ impl SourceProgress {
             stored_count: stored.transaction,
             server: Some(server),
             publication,
+            followed_names: BTreeMap::new(),
         }
     }
 
@@ -136,6 +142,35 @@ impl SourceProgress {
         server.timeline = timeline;
         self.owes_offset = true;
         Some(server)
+    }
+
+    /// Takes the publication's members before anything else does. The reads of a renamed one continue under its present name.
+    pub(crate) fn follow_renames(&mut self, present: &[Member]) {
+        for member in present.iter().filter(|member| member.has_other_topic) {
+            // Its topic has the rows of another name, which a read has to replace.
+            self.members.use_name(&member.name);
+        }
+
+        let renamed = present.iter().filter(|member| !member.former_names.is_empty());
+        let followed = renamed.clone().map(|member| (member.oid, member.name.clone())).collect();
+        let before = std::mem::replace(&mut self.followed_names, followed);
+
+        for member in renamed.filter(|member| before.get(&member.oid) != Some(&member.name)) {
+            let Member { oid, name, token, former_names, .. } = member;
+            if let Some(loaded) = self.members.0.as_mut().filter(|_| self.misread.remove(oid)) {
+                Arc::make_mut(&mut loaded.members).remove(token);
+            }
+
+            for former in former_names.iter().filter(|former| present.iter().all(|other| other.name != **former)) {
+                self.members.rename(former, name);
+                self.tables.rename(former, name);
+                self.refills.rename(former, name);
+
+                for denied in self.denied.iter_mut().filter(|denied| denied.request.table == *former) {
+                    denied.request.table.clone_from(name);
+                }
+            }
+        }
     }
 
     /// Takes the publication's members. Requests a refill again if no read is left to end it, as after a snapshot that a

@@ -5,6 +5,7 @@ use crate::{
     offset::{Load, Loaded},
 };
 use levada_connector_debezium::{config::SnapshotConfig, fingerprint};
+use levada_table_sync::history::Routes;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The number of remembered names (invariant 9). Once it is reached, every name counts as used.
@@ -17,8 +18,13 @@ pub(crate) struct Member {
     pub id: TableId,
     /// `schema.table`.
     pub name: String,
-    /// It changes when the table is renamed, replaced or published again, because its topic then lacks changes.
+    /// It changes when the table gets another topic, is replaced or is published again, because its topic then lacks changes.
     pub token: u32,
+    entry: u32,
+    /// The names that it has had in its topic.
+    pub former_names: Vec<String>,
+    /// Whether its topic is not that of its name.
+    pub has_other_topic: bool,
     /// Whether the consumers keep rows that it lacks, which a truncation would hide.
     pub forbids_resync: bool,
     /// Whether the source could not send one of its rows at some time, so that a read may fail on that row.
@@ -28,9 +34,46 @@ pub(crate) struct Member {
 impl Member {
     /// `entry` is the OID of the table's row in `pg_publication_rel`, or 0.
     pub(crate) fn new(oid: u32, id: &TableId, entry: u32) -> Self {
-        let token = fingerprint::of_text(&format!("{oid} {entry} {id}")) as u32;
-        Self { oid, id: id.clone(), name: id.to_string(), token, forbids_resync: false, has_omitted_rows: false }
+        let name = id.to_string();
+
+        Self {
+            oid,
+            id: id.clone(),
+            token: token(oid, entry, &name),
+            entry,
+            name,
+            former_names: Vec::new(),
+            has_other_topic: false,
+            forbids_resync: false,
+            has_omitted_rows: false,
+        }
     }
+
+    /// The members of a listing, with the tokens that they have in their topics. A kept rename changes no token.
+    pub(crate) fn routed(members: Arc<[Self]>, routes: &Routes) -> Arc<[Self]> {
+        if !routes.has_moves() {
+            return members;
+        }
+
+        let routed = |member: &Self| {
+            let Some(route) = routes.own(member.oid.into(), &member.name) else { return member.clone() };
+
+            // The listing may be older than the scan.
+            let is_present = route.name == member.name;
+            Self {
+                token: token(member.oid, member.entry, &route.first_name),
+                former_names: if is_present { route.former_names.clone() } else { Vec::new() },
+                has_other_topic: route.has_other_topic(),
+                ..member.clone()
+            }
+        };
+        members.iter().map(routed).collect()
+    }
+}
+
+/// `name` is the one under which the table has got its topic. It is a stored format.
+fn token(oid: u32, entry: u32, name: &str) -> u32 {
+    fingerprint::of_text(&format!("{oid} {entry} {name}")) as u32
 }
 
 /// The state, which exists only with that setting.
@@ -119,6 +162,15 @@ impl Members {
         self.0.as_mut().is_some_and(|Loaded { used_names, .. }| {
             used_names.len() >= MAX_NAMES || !Arc::make_mut(used_names).insert(fingerprint::of_text(name) as u32)
         })
+    }
+
+    /// Follows a table that has kept its topic through a rename.
+    pub(super) fn rename(&mut self, from: &str, to: &str) {
+        for names in self.0.iter_mut().flat_map(|loaded| [&mut loaded.requested, &mut loaded.to_truncate]) {
+            if names.remove(from) {
+                names.insert(to.to_owned());
+            }
+        }
     }
 
     /// Requests tables, which are then read as if they had joined again.
@@ -212,6 +264,24 @@ fn tokens(members: &[Member]) -> Arc<BTreeSet<u32>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_has_its_token_as_long_as_it_has_its_topic() {
+        let member = |name: &str| Member::new(1, &TableId { schema: "s".to_owned(), name: name.to_owned() }, 7);
+        let offset = serde_json::json!({
+            "levada_topic": "p.s.a",
+            "named_topic": "p.s.b",
+            "identity": {"id": 1},
+            "table_names": {"first": "s.a", "former": [{"name": "s.a"}]},
+        });
+        let stored = [("s.b".to_owned(), offset.as_object().unwrap().clone())];
+        let histories = levada_table_sync::Histories::load(stored).announcing(true);
+
+        for name in ["a", "b"] {
+            assert_eq!(Member::routed([member(name)].into(), histories.routes())[0].token, member("a").token);
+        }
+        assert_ne!(Member::routed([member("b")].into(), &Routes::default())[0].token, member("a").token);
+    }
 
     #[test]
     fn a_member_is_read_until_that_succeeds_and_truncated_once_its_name_was_used() {

@@ -257,6 +257,13 @@ impl Tables {
         new
     }
 
+    /// Follows a table that has kept its topic through a rename.
+    pub(super) fn rename(&mut self, from: &str, to: &str) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.requested.table == from) {
+            to.clone_into(&mut entry.requested.table);
+        }
+    }
+
     /// Stops remembering the captured tables.
     pub(crate) fn forget_captured(&mut self) {
         self.captured = None;

@@ -70,12 +70,15 @@ impl Findings {
     pub(super) fn work(&mut self, capture: &mut Capture) -> Option<Command> {
         self.until.take_if(|until| *until <= self.reached)?;
 
-        let outlines = std::mem::take(&mut self.outlines);
+        let Capture { announcements, planner, output, .. } = capture;
+        let mut outlines = std::mem::take(&mut self.outlines);
         for table in self.due.drain(..) {
-            let outline = table.id.and_then(|id| outlines.get(&id)).filter(|outline| outline.qualified() == table.name);
-            let record =
-                capture.announcements.with(|announcer, histories| announcer.reached(histories, table, outline));
-            capture.output.batch.records.extend(record.map(Into::into));
+            let outline = table.id.and_then(|id| outlines.remove(&id)).filter(|it| it.qualified() == table.name);
+            let records = announcements.with(|announcer, histories| {
+                let outline = outline.map(|outline| planner.with_earlier_types(histories, outline));
+                announcer.reached(histories, table, outline.as_ref())
+            });
+            output.batch.records.extend(records.into_iter().map(Into::into));
         }
         Some(Command::Checkpoint)
     }

@@ -129,7 +129,7 @@ impl Planner {
                 declared,
             });
         }
-        let topic = self.builder.topic(&TableId { schema: schema.clone(), name: name.clone() }).to_string();
+        let topic = self.builder.named_topic(&TableId { schema: schema.clone(), name: name.clone() }).to_string();
         (SeenTable { schema, name, topic, identity, layout, indexes, constants, ..SeenTable::default() }, is_identified)
     }
 

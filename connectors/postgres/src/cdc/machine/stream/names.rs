@@ -12,6 +12,8 @@
 //!
 //! With `snapshot.new.tables=reload`, an affected member leaves the listing until step 3, and is read when it has joined
 //! again. Otherwise its history gets a change, for which the worker compares its copies.
+//!
+//! With `preset=changes`, a doubt affects no member if the table has the same topic under both names.
 
 use crate::{
     catalog::TableId,
@@ -91,6 +93,8 @@ pub(super) struct Names {
     listed: HashMap<u32, TableId>,
     /// Each with whether a change has used the name although the listing had another one by then.
     doubts: BTreeMap<UsedName, bool>,
+    /// Those of them under which changes were not captured.
+    skipped: BTreeSet<UsedName>,
     outdated: Option<Outdated>,
     /// The tables that have to be announced before their next change.
     renamed: HashSet<u32>,
@@ -114,6 +118,13 @@ impl Names {
         self.announced.insert(relation.oid, Announced { relation: relation.clone(), usage: None, is_checked: false });
     }
 
+    /// Has a table announced before its next change, because its plan is outdated.
+    pub(super) fn announce_again(&mut self, oid: u32) {
+        if self.announced.contains_key(&oid) {
+            self.renamed.insert(oid);
+        }
+    }
+
     /// The announcement that the server has omitted before a change of these tables, if any.
     pub(super) fn missing_announcement(&self, oids: &[u32]) -> Option<Relation> {
         let oid = oids.iter().find(|oid| self.renamed.contains(*oid))?;
@@ -131,14 +142,20 @@ impl Names {
             Some(_) => Usage::Ordinary,
         });
 
-        if table.is_doubtful(self.listed.get(&oid)) && self.doubts.insert((oid, table.name()), true).is_none() {
+        if !table.is_doubtful(self.listed.get(&oid)) {
+            return;
+        }
+
+        let is_skipped = plan.is_none() && self.skipped.insert((oid, table.name()));
+        if self.doubts.insert((oid, table.name()), true).is_none() || is_skipped {
             self.withhold_affected(capture);
         }
     }
 
     /// Takes the publication's members, and returns those that no doubt affects.
     pub(super) fn listed(&mut self, capture: &mut Capture, members: Arc<[Member]>) -> Arc<[Member]> {
-        let is_new = !members.iter().map(|member| member.token).eq(self.members.iter().map(|member| member.token));
+        let is_same = |(new, old): (&Member, &Member)| new.token == old.token && new.name == old.name;
+        let is_new = members.len() != self.members.len() || !members.iter().zip(self.members.iter()).all(is_same);
         self.members = members;
 
         if is_new {
@@ -149,8 +166,10 @@ impl Names {
             table.is_checked = false;
             if is_new && table.is_doubtful(self.listed.get(oid)) {
                 self.doubts.entry((*oid, table.name())).or_default();
+                self.skipped.extend((table.usage == Some(Usage::Skipped)).then(|| (*oid, table.name())));
             }
         }
+        self.skipped.retain(|used| self.doubts.contains_key(used));
 
         capture.ledger.withheld.clear();
         self.withhold_affected(capture);
@@ -246,7 +265,15 @@ impl Names {
             return;
         }
 
-        for member in self.affected(self.doubts.keys()) {
+        let routes = capture.planner.filters().topics.routes();
+        let is_routed = |oid: u32, name: &TableId| routes.own(oid.into(), &name.to_string()).is_some();
+        let has_one_topic = |used: &UsedName| {
+            let (oid, name) = used;
+            let is_listed = self.listed.get(oid).is_some_and(|listed| is_routed(*oid, listed));
+            is_listed && is_routed(*oid, name) && !self.skipped.contains(used)
+        };
+
+        for member in self.affected(self.doubts.keys().filter(|used| !has_one_topic(used))) {
             capture.ledger.withhold(member);
         }
     }

@@ -24,7 +24,7 @@ use crate::{
     table::{RowError, Table, with_text_for},
 };
 use levada_connector_api::Bytes;
-use levada_table_sync::{Fact, StreamEvent};
+use levada_table_sync::{Fact, Renames, StreamEvent};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// Time between two snapshots of step 2.
@@ -71,6 +71,11 @@ impl Relations {
     pub(crate) fn table(&self, oid: u32) -> Result<Option<Arc<Table>>> {
         let table = self.tables.get(&oid).cloned();
         table.ok_or_else(|| Error::Protocol("a row of a table that it did not announce".to_owned()))
+    }
+
+    /// The plans of the captured tables.
+    pub(super) fn plans(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.tables.values().flatten()
     }
 
     /// The catalog's entry from which a table was planned.
@@ -131,7 +136,10 @@ impl Relations {
         let table = Arc::new(if let RowError::Null { column, .. } = error {
             let (relation, info) = self.sources.get_mut(&oid)?;
             info.as_mut()?.columns.iter_mut().find(|known| known.name == *column && known.not_null)?.not_null = false;
-            capture.planner.table(relation, info.as_ref())
+            let numbers = self.tables.get(&oid)?.as_ref()?.numbers.clone();
+            let mut relaxed = capture.planner.table(relation, info.as_ref());
+            relaxed.numbers = numbers;
+            relaxed
         } else {
             with_text_for(self.tables.get(&oid)?.as_ref()?, error)?
         });
@@ -230,8 +238,8 @@ impl Relations {
             return Ok(row);
         }
         let oid = relation.oid;
-        let mut table = capture.planner.table(&relation, info.as_ref());
-        self.sources.insert(oid, (relation.clone(), info.clone()));
+        let Planned { mut table, info: planned_info, scanned_names } = plan(capture, &relation, info.as_ref());
+        self.sources.insert(oid, (relation.clone(), planned_info));
         if let Some(row) = &row {
             if let Message::Insert(_, cells) | Message::Update(_, _, cells) = Message::parse(&row.message)? {
                 table.labels.learn(cells);
@@ -243,11 +251,44 @@ impl Relations {
             capture.ledger.members.use_name(&table.id.to_string());
 
             // The key is partly the catalog's, so it is unknown for a dropped table. A partition's is not its table's.
-            let key = info.as_ref().filter(|info| info.id == table.id).map(|_| table.written_key());
-            capture.output.note(&table.id, StreamEvent::Written(table.written_columns().chain(key).collect()));
+            let key = capture.planner.own_info(&table, info.as_ref()).map(|_| table.written_key());
+            let facts = table.written_columns().chain(key).map(|fact| fact.renamed(&scanned_names));
+            capture.output.note(&table.id, StreamEvent::Written(facts.collect()));
             capture.table_schemas.announce(relation, info);
         }
         self.tables.insert(oid, Some(Arc::new(table)));
         Ok(row)
     }
+}
+
+/// The plan for an announcement.
+struct Planned {
+    table: Table,
+    /// The catalog's entry, with the names that the announcement has for its columns.
+    info: Option<TableInfo>,
+    /// The names that the last scan has for renamed columns.
+    scanned_names: Renames,
+}
+
+/// Plans a table. In a change log, a column that was renamed since the announcement keeps its constraints and its key.
+fn plan(capture: &mut Capture, relation: &Relation, info: Option<&TableInfo>) -> Planned {
+    let Capture { announcements, planner, .. } = capture;
+    let mut table = planner.table(relation, info);
+    if !announcements.announcer.is_enabled() {
+        return Planned { table, info: info.cloned(), scanned_names: Renames::new() };
+    }
+
+    let outline = planner.streamed_outline(&table, info);
+    let (numbers, scanned_names) = announcements.with(|announcer, histories| {
+        (announcer.column_numbers(histories, &outline), announcer.scanned_names(histories, &outline))
+    });
+
+    let own = planner.own_info(&table, info);
+    let earlier = own.zip(numbers.as_ref()).and_then(|(info, numbers)| info.with_names(&numbers.names));
+    if earlier.is_some() {
+        table = planner.table(relation, earlier.as_ref());
+    }
+
+    table.numbers = numbers.filter(|_| own.is_some());
+    Planned { table, info: earlier.or_else(|| info.cloned()), scanned_names }
 }

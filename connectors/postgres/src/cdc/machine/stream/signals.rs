@@ -106,6 +106,10 @@ impl Signals {
                 SignalEffect::Announce(request) => {
                     announcements.with(|announcer, histories| announcer.request(histories, request));
                 }
+                SignalEffect::Forget(signal) => {
+                    announcements.changing(|announcer, histories| announcer.forget(histories, &signal));
+                }
+                SignalEffect::ReturnToNamedTopics(tables) => return_to_named_topics(capture, &tables),
                 SignalEffect::Inform(text) => output.inform(text),
                 SignalEffect::Warn(text) => output.warn(text),
                 SignalEffect::Report(reports) => output.notices.push(Notice::Problems("signals", reports)),
@@ -117,6 +121,21 @@ impl Signals {
 
         commands
     }
+}
+
+/// Gives renamed tables the topics of their names. The next listing plans them again, before their reads begin.
+fn return_to_named_topics(capture: &mut Capture, tables: &[String]) {
+    let Capture { announcements, output, planner, .. } = capture;
+    let now_ms = output.emitter.now_micros() / 1000;
+
+    announcements.changing(|announcer, histories| {
+        for table in tables {
+            if histories.return_to_named_topic(table, now_ms) {
+                planner.filters().topics.follow(histories);
+                announcer.await_scan(histories);
+            }
+        }
+    });
 }
 
 /// Requests a truncation and all rows of each table. The refill of a table that is right so far may be in step.

@@ -163,6 +163,7 @@ impl View {
             rows: table.rows.len() as f64,
             file: table.file,
             has_children: false,
+            highest: 0,
             columns: columns(oid, table.added).into_iter().zip(1..).map(column).collect(),
             primary: if oid == KEYLESS { Vec::new() } else { vec!["id".to_owned()] },
             identity: Vec::new(),
