@@ -19,8 +19,8 @@ pub(super) fn of_previous(
 
     let name = entry.history.names.first.as_deref().unwrap_or(entry.name);
     let (schema, name) = name.split_once('.').unwrap_or(("", name));
-    description.schema = schema.to_owned();
-    description.name = name.to_owned();
+    schema.clone_into(&mut description.schema);
+    name.clone_into(&mut description.name);
     description.family = Some(next.family);
 
     let fields = naming.fields(table.columns.iter().map(|column| column.name.as_str()));
