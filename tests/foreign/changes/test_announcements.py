@@ -142,8 +142,12 @@ def check_the_life_of_a_table(shop: Shop) -> None:
     shop.database.sql("ALTER TABLE copy.life DROP note")
     eventually(lambda: shop.announcements("life")[-1].description.get("former_fields"), ["note"], shop.rest)
 
-    shop.database.sql("UPDATE copy.life SET extra = 2 WHERE id = 1")
-    shop.database.sql("DROP TABLE copy.life")
+    # The table keeps its topic, and no row is read.
+    shop.database.sql("ALTER TABLE copy.life RENAME TO " + ("lived" if shop.is_postgres else "copy.lived"))
+    shop.database.sql("UPDATE copy.lived SET extra = 2 WHERE id = 1")
+    eventually(lambda: shop.announcements("life")[-1].description.get("named_topic"), "shop.copy.lived", shop.rest)
+
+    shop.database.sql("DROP TABLE copy.lived")
     eventually(lambda: story(shop, "life"), ["id, note", "r", "id, note, extra", "c", "id, extra", "u", "gone"], shop.rest)
     assert shop.marks("life") == []
 

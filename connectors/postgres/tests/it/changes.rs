@@ -239,6 +239,49 @@ fn each_change_of_a_table_is_announced_once_and_in_order_with_its_rows() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
+#[test]
+fn a_backlog_keeps_its_topic_its_key_and_its_large_values_through_renames() {
+    let server = server(
+        "CREATE TABLE t (id int PRIMARY KEY, n int, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
+         INSERT INTO t VALUES (1, 0, repeat('x', 9000))",
+    );
+    let (offsets, keys) = (Offsets::default(), [("signal.poll.interval.ms", "100")]);
+    let mut run = server.preset_source("changes", &keys, &offsets);
+    expect_records(&mut run, &["t id n big", "r"]);
+    run.poll_until(|_| server.last_source_streams());
+    run.commit().unwrap();
+    run.stop();
+
+    server.wait_for("SELECT FROM pg_replication_slots WHERE NOT active");
+    server.app("UPDATE t SET n = 1");
+    server.app("ALTER TABLE t RENAME id TO code; ALTER TABLE t RENAME big TO large; ALTER TABLE t RENAME TO u");
+    server.app("INSERT INTO u VALUES (2, 2, 'y')");
+
+    let mut run = server.preset_source("changes", &keys, &offsets);
+    let records = run.take_events(2);
+    assert!(records.iter().all(|record| &*record.topic == "p.public.t"));
+    assert_eq!(json(&records[0].value)["after"], json!({"id": 1, "n": 1, "big": "x".repeat(9000)}));
+    assert_eq!(json(&records[1].value)["after"], json!({"code": 2, "n": 2, "large": "y"}));
+
+    server.app("INSERT INTO u VALUES (3)");
+    assert_eq!(events(&mut run, 1), ["u c null"]);
+    run.commit().unwrap();
+
+    let history = offsets.get(json!({"server": "p", "levada_table": "public.u"}).as_object().unwrap()).unwrap();
+    let changes = history["levada_changes"].as_array().unwrap();
+    assert!(changes.iter().all(|change| change["is_announced_rename"] == true), "{changes:?}");
+    assert_eq!(history.get("levada_withheld"), None);
+
+    // A user's resynchronization returns the table to the topic of its name.
+    let data = json!({"data-collections": ["public.u"], "levada_confirmed": true});
+    let text = json!({"type": "execute-snapshot", "data": data}).to_string();
+    run.context.signal(TaskSignal { id: "levada-resync-1".to_owned(), text, next: None });
+    let read = run.take_events(3);
+    assert!(read.iter().all(|record| &*record.topic == "p.public.u"));
+    run.stop();
+}
+
 /// The ids that a consumer of inserts and truncations has, by topic.
 #[derive(Debug, Default)]
 struct Copies {
@@ -298,15 +341,16 @@ fn no_rename_loses_a_change_or_sends_it_past_an_exclusion() {
          INSERT INTO next VALUES (3); COMMIT",
     );
     let renamed = ["public.visits", "globex.orders", "public.prices"];
-    copies.follow(&mut run, &renamed.map(|table| (table, &[0, 1, 2][..])));
+    let topics = ["public.events", "acme.orders", "public.prices"];
+    copies.follow(&mut run, &topics.map(|table| (table, &[0, 1, 2][..])));
     copies.follow(&mut run, &[("public.next", &[0, 1, 3])]);
 
     server.app("INSERT INTO secret VALUES (4)");
     server.app(&renamed.map(|table| format!("INSERT INTO {table} VALUES (4);")).concat());
-    copies.follow(&mut run, &renamed.map(|table| (table, &[0, 1, 2, 4][..])));
+    copies.follow(&mut run, &topics.map(|table| (table, &[0, 1, 2, 4][..])));
     copies.follow(&mut run, &[("public.next", &[0, 1, 3]), ("public.leaving", &[0, 1])]);
     assert!(!copies.ids.contains_key("p.public.secret"));
-    assert_eq!(copies.reads, 5 + 4 * 3, "each renamed table is read once more");
+    assert_eq!(copies.reads, 5 + 2 * 3, "only the tables that have exchanged their names are read once more");
 
     // No scan can see this name.
     server.app(

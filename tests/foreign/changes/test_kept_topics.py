@@ -1,0 +1,52 @@
+"""A source with `preset=changes` reads no row after a rename, and keeps each table's topic through a crash and an offset reset."""
+from typing import Any
+
+import pytest
+
+from fixtures import levada
+from fixtures.changes.announcements import announcements, events
+from fixtures.changes.change_files import eventually
+from fixtures.changes.configs import pg  # noqa: F401
+from fixtures.changes.view_oracle import Lake
+
+TOPIC = "shop.copy.invoices"
+
+
+@pytest.mark.slow
+def test_a_renamed_table_keeps_its_topic_until_a_user_resynchronizes_it(daemons: Any, pg: Any) -> None:  # noqa: F811
+    def last(topic: str) -> dict[str, Any]:
+        found = announcements(lake.node.bootstrap, topic)
+        return found[-1].description if found else {}
+
+    def count(topic: str) -> int:
+        return len(events(lake.node.bootstrap, topic))
+
+    pg.sql("CREATE SCHEMA IF NOT EXISTS copy; CREATE TABLE copy.invoices (id int PRIMARY KEY, amount int); INSERT INTO copy.invoices VALUES (1, 1)")
+    lake = Lake(daemons(), pg)
+    lake.wait()
+
+    pg.sql("ALTER TABLE copy.invoices RENAME TO bills; ALTER TABLE copy.bills RENAME id TO code; INSERT INTO copy.bills VALUES (2, 2)")
+    eventually(lambda: last(TOPIC).get("named_topic"), "shop.copy.bills", lake.rest)
+
+    lake.node.kill9()
+    pg.sql("INSERT INTO copy.bills VALUES (3, 3)")
+    pg.sql("ALTER TABLE copy.bills RENAME amount TO total; INSERT INTO copy.bills VALUES (4, 4)")
+    lake.node.start()
+    lake.wait()
+
+    assert count(TOPIC) == 4
+    assert [one.mark for one in announcements(lake.node.bootstrap, TOPIC) if one.mark] == []
+    assert [column["name"] for column in last(TOPIC)["columns"]] == ["code", "total"]
+
+    assert lake.rest.call("PUT", "/connectors/shop/stop").status in (202, 204)
+    levada.wait_for(lambda: lake.rest.call("DELETE", "/connectors/shop/offsets").status == 200, 60, lake.why)
+    assert lake.rest.call("PUT", "/connectors/shop/resume").status == 202
+
+    # The truncation counts as an event.
+    eventually(lambda: count(TOPIC), 4 + 1 + 4, lake.rest)
+    assert count("shop.copy.bills") == 0
+
+    lake.wait()
+    lake.run("resync", "shop", "copy.bills")
+    eventually(lambda: last(TOPIC).get("successor"), "shop.copy.bills", lake.rest)
+    assert count("shop.copy.bills") >= 4
