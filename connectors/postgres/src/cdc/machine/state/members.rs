@@ -20,7 +20,8 @@ pub(crate) struct Member {
     pub name: String,
     /// It changes when the table gets another topic, is replaced or is published again, because its topic then lacks changes.
     pub token: u32,
-    entry: u32,
+    /// See [`Self::new`].
+    pub entry: u32,
     /// The names that it has had in its topic.
     pub former_names: Vec<String>,
     /// Whether its topic is not that of its name.
