@@ -389,6 +389,11 @@ impl Start {
         let stored = self.restart.position.take().unwrap_or_default();
         let mut ledger = SourceProgress::restore(stored, self.origin(), publication.number);
         ledger.database = self.inspection.server.database;
+
+        // A restored dump can have a table's OID without its dropped columns, and a restored backup has another timeline.
+        let Origin { system, timeline } = self.origin();
+        self.capture.announcements.announcer.set_server(format!("{system} {timeline} {:?}", ledger.database));
+
         let started = self.inspection.server.started_micros;
         ledger.started_micros = (started > 0 && !self.inspection.is_standby).then_some(started);
         ledger.standby_started_micros = self.inspection.is_standby.then_some(started);

@@ -705,16 +705,7 @@ impl Stream {
                 self.names.scanned(capture, &mut self.commits, scan, now);
                 Vec::new()
             }
-            Response::Members(members) => {
-                self.routes.follow(capture, &self.relations, &mut self.names);
-                capture.ledger.follow_renames(&members);
-
-                let members = self.names.listed(capture, members);
-                self.reads.members_listed(capture, &members, now);
-                let scheduler = &mut self.reads.scheduler;
-                let joining = self.joins.as_mut().and_then(|joins| joins.listed(capture, scheduler, &members, now));
-                joining.into_iter().chain(self.findings.listed(capture, &members)).collect()
-            }
+            Response::Members(members) => self.members_listed(members, now),
             Response::Outlines(outlines, until) => vec![self.findings.outlined(outlines, until)],
             Response::Writers(until) => {
                 if let Some(joins) = &mut self.joins {

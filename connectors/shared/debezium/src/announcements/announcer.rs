@@ -98,6 +98,8 @@ pub struct Announcer {
     naming: Naming,
     /// `None` without the preset.
     marking: Option<Marking>,
+    /// See [`Self::set_server`].
+    server: Option<String>,
     states: States,
     holds: Holds,
     /// By topic, the row schema of the last plan that was checked.
@@ -135,6 +137,7 @@ impl Announcer {
         Self {
             naming,
             marking: is_change_log.then_some(Marking::Refills),
+            server: None,
             states: States::default(),
             holds: Holds::new(can_hold),
             checked: HashMap::new(),
@@ -145,6 +148,11 @@ impl Announcer {
     /// Takes the result of [`read_marking`].
     pub fn set_marking(&mut self, marking: Option<Marking>) {
         self.marking = self.marking.map(|known| marking.unwrap_or(known));
+    }
+
+    /// Takes what identifies the database, if another one can have the same table ids with other column numbers.
+    pub fn set_server(&mut self, server: String) {
+        self.server = Some(server);
     }
 
     /// Whether the consumers are told where a refill begins and ends.
@@ -178,7 +186,7 @@ impl Announcer {
         let key = entry.map_or(&*outline.topic, |entry| entry.key);
         let state = self.states.get(histories, key);
 
-        let numbered = Numbered::of(outline, entry.map(|entry| entry.history), &state);
+        let numbered = Numbered::of(outline, entry.map(|entry| entry.history), &state, self.server.as_deref());
         Draft { entry, key, state, numbered, begins: false }
     }
 
@@ -393,7 +401,7 @@ impl Announcer {
 
         if let Some(outline) = outline.filter(|_| !history.is_gone) {
             let begins = self.holds.hold_for_findings(history, &mut state);
-            let numbered = Numbered::of(outline, Some(history), &state);
+            let numbered = Numbered::of(outline, Some(history), &state, self.server.as_deref());
             let state = Announced { faults: findings.faults, ..state };
             let mut draft = Draft { entry: Some(entry), key: entry.key, state, numbered, begins };
 

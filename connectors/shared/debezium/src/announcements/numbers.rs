@@ -17,8 +17,8 @@ pub(super) struct Numbered {
 }
 
 impl Numbered {
-    /// Numbers an outline that follows the topic's `state`.
-    pub(super) fn of(outline: &Outline, history: Option<&History>, state: &Announced) -> Self {
+    /// Numbers an outline that follows the topic's `state`, and that is from this `server`.
+    pub(super) fn of(outline: &Outline, history: Option<&History>, state: &Announced, server: Option<&str>) -> Self {
         let identity = history.and_then(|history| history.identity.as_ref());
         let table = outline.id.or(identity.map(|table| table.id)).unwrap_or(0);
         let divergences = history.map_or(0, |history| history.findings.divergences);
@@ -44,10 +44,16 @@ impl Numbered {
             column.number = columns.as_ref().and_then(|columns| columns.number_of(&column.name)).or(column.number);
         }
 
-        let is_continued = is_same_server && last.and_then(|last| last.guess) == guess;
-        let id = if is_continued { last.map_or(table, |last| last.id) } else { new_id(table, state.version, guess) };
-
+        // A target keeps its descriptions when its source starts over, possibly on a server with the same ids.
         let is_inherited = state.version == 0 && history.is_some_and(|history| history.findings.is_inherited);
+        let follows_previous = is_inherited && previous.is_some_and(|previous| previous.id == table);
+        let first_id =
+            server.filter(|_| !follows_previous).map_or(table, |server| hashed(&format!("{server} {table}")));
+
+        let is_continued = is_same_server && last.and_then(|last| last.guess) == guess;
+        let new_id = || hashed(&format!("{first_id} {} {guess:?}", state.version));
+        let id = if is_continued { last.map_or(first_id, |last| last.id) } else { new_id() };
+
         let is_lost = guess.is_some() && !is_continued && (last.is_some() || (is_inherited && scanned.is_some()));
 
         let numbering = Numbering { table, id, columns: columns.or(known), guess, divergences };
@@ -71,7 +77,7 @@ impl Numbered {
     }
 }
 
-/// An id that no table has, nor an earlier description. Every JSON parser can represent it.
-fn new_id(table: u64, version: u64, guess: Option<u64>) -> u64 {
-    (of_text(&format!("{table} {version} {guess:?}")) >> 12) | (1 << 52)
+/// An id that no table has. Every JSON parser can represent it.
+fn hashed(text: &str) -> u64 {
+    (of_text(text) >> 12) | (1 << 52)
 }

@@ -462,6 +462,20 @@ fn the_first_rename_after_an_upgrade_follows_the_previous_table() {
 }
 
 #[test]
+fn a_source_that_starts_over_repeats_an_id_only_on_the_same_server() {
+    let id_on = |server: &str| {
+        let mut announcer = announcer(Marking::Announcements);
+        announcer.set_server(server.to_owned());
+
+        let records = announcer.before_read(&Histories::default(), &outline("t", &table(1, &["id"])), Reading::First);
+        TableAnnouncement::of(&records[0].headers).unwrap().unwrap().description.id
+    };
+
+    assert_eq!(id_on("first"), id_on("first"));
+    assert_ne!(id_on("first"), id_on("restored"));
+}
+
+#[test]
 fn uncertain_numbers_get_another_id_and_a_resynchronization() {
     let mut source = Source::with(&["id", "a"]);
     source.scan(&[("t", table(1, &["id", "", "b"]))]);

@@ -16,7 +16,7 @@ const PARAMETER: &str = "__levada.table";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Description {
-    /// The database's id of the table. Column numbers can be compared only between descriptions with the same id.
+    /// Identifies the table; in a mirror, it is the database's id. Column numbers can be compared only between descriptions with the same id.
     pub id: u64,
     /// Grows with each new description in a topic. A sink never alters a table to match an older one.
     pub version: u64,

@@ -104,7 +104,7 @@ pub struct Announced {
 pub struct Numbering {
     /// The database's id of the table.
     pub table: u64,
-    /// The description's id. It is the table's, until the numbers cannot be compared with earlier ones.
+    /// The description's id. It changes when the numbers cannot be compared with earlier ones.
     pub id: u64,
     /// The last columns whose numbers were certain, if the stream does not give the numbers.
     #[serde(skip_serializing_if = "is_default")]

@@ -539,7 +539,7 @@ impl Histories {
 
         // Another server may have given the same id to a table with other columns.
         let is_renumbered = |before: &Table| {
-            let is_other = |new: &Column| before.column(new.number).is_some_and(|old| old.name != new.name);
+            let is_other = |new: &Column| before.column(new.number).is_none_or(|old| old.name != new.name);
             before.id == table.id && table.columns.iter().any(is_other)
         };
         if self.announces && self.has_diverged && history.identity.as_ref().is_some_and(is_renumbered) {

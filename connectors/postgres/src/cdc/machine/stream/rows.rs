@@ -8,6 +8,7 @@ use crate::{
         events::output::RowOrigin,
         now::Now,
         reads::loads::ChangeOrder,
+        state::members::Member,
     },
     error::Result,
     event::EventTime,
@@ -41,6 +42,20 @@ impl Stream {
             MirrorResponse::Scanned(scan) => mirror.scanned(capture, scan, now),
         }
         Ok(())
+    }
+
+    /// Takes the publication's members, which decide where the next changes go and which tables are read.
+    pub(super) fn members_listed(&mut self, members: Arc<[Member]>, now: Now) -> Vec<Command> {
+        let capture = &mut self.capture;
+        self.routes.follow(capture, &self.relations, &mut self.names);
+        capture.ledger.follow_renames(&members);
+
+        let members = self.names.listed(capture, members);
+        self.reads.members_listed(capture, &members, now);
+
+        let scheduler = &mut self.reads.scheduler;
+        let joining = self.joins.as_mut().and_then(|joins| joins.listed(capture, scheduler, &members, now));
+        joining.into_iter().chain(self.findings.listed(capture, &members)).collect()
     }
 
     /// Handles the announcement of a table, which decides where its next changes go.
