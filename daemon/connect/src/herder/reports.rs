@@ -19,7 +19,7 @@ use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, TaskSignal};
 use levada_env::{Clock, RealClock};
 use levada_table_format::records::Descriptions;
 use levada_table_sync::{
-    ReportUnfilled, Review,
+    FormerTables, ReportUnfilled, Review,
     consistency::{
         OtherMoments,
         config::{cut_topic_of_source, topic_namespace},
@@ -295,6 +295,12 @@ impl TableKnowledge for TaskReports {
     fn had_tables(&self, task: &TaskId, prefix: &str) -> bool {
         let tables = self.statuses.status_records.former_tables.get(&task.connector).unwrap_or_default();
         tables.keys().any(|topic| topic.starts_with(prefix))
+    }
+
+    fn former_tables(&self, task: &TaskId, prefix: &str) -> FormerTables {
+        let tables = self.statuses.status_records.former_tables.get(&task.connector).unwrap_or_default();
+        let own = tables.into_iter().filter(|(topic, _)| topic.starts_with(prefix));
+        FormerTables(own.filter_map(|(topic, table)| Some((topic, table.name?))).collect())
     }
 
     fn row_claims(&self) -> Option<&RowClaims> {

@@ -177,6 +177,9 @@ pub(super) fn note_earlier_rows(shared: &SharedTaskState, options: &SourceTaskOp
         return;
     }
 
+    // A renamed table continues in the topic that it has kept.
+    shared.runtime.knowledge.former_tables(&shared.id, &prefix).pass(config);
+
     let topics = shared.wait_or_stop(shared.runtime.bus.list_topics()).and_then(Result::ok);
     let has_topics = topics.is_none_or(|topics| topics.iter().any(|topic| topic.starts_with(&prefix)));
     if has_topics || had_tables {

@@ -5,7 +5,7 @@ use crate::{cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowCla
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TaskSignal};
 use levada_table_format::records::Descriptions;
-use levada_table_sync::{ReportUnfilled, Review, consistency::OtherMoments};
+use levada_table_sync::{FormerTables, ReportUnfilled, Review, consistency::OtherMoments};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -96,6 +96,11 @@ pub trait TableKnowledge: Send + Sync {
     /// Whether the task's connector had tables in topics with this prefix before its offsets were removed.
     fn had_tables(&self, _task: &TaskId, _prefix: &str) -> bool {
         false
+    }
+
+    /// The names that those tables had then.
+    fn former_tables(&self, _task: &TaskId, _prefix: &str) -> FormerTables {
+        FormerTables::default()
     }
 
     /// Which sources with `preset=table` have written which topics.
