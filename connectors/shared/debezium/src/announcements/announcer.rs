@@ -5,6 +5,7 @@ use super::{
     holds::{Holds, note_repair},
     numbers::Numbered,
     previous::of_previous,
+    reading::Reading,
     states::{States, is_open, is_superseded},
 };
 use crate::naming::Naming;
@@ -46,38 +47,6 @@ pub fn approve(context: &dyn SourceTaskContext, kept: BTreeSet<KeptTopic>) -> ap
         }
     }
     Ok(approved)
-}
-
-/// How far a source has read a table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reading {
-    /// Its rows were sent, and no read is pending.
-    Done,
-    /// The configuration leaves it out of all snapshots.
-    Never,
-    /// Its rows are sent again beside the stream, without a truncation.
-    Resend,
-    /// A read of all its rows has yet to begin.
-    Awaited,
-    /// Readers have no previous table to keep: this is its first read, or its truncation has taken effect.
-    First,
-    /// It is between the marks of a refill.
-    Refill,
-}
-
-impl Reading {
-    fn allows_begin(self) -> bool {
-        !matches!(self, Self::First | Self::Refill)
-    }
-
-    /// The rows of a running read may have former columns, and an awaited read announces the table by itself.
-    fn allows_findings(self) -> bool {
-        matches!(self, Self::Done | Self::Never | Self::Resend)
-    }
-
-    pub(super) fn allows_end(self) -> bool {
-        matches!(self, Self::Done | Self::Never)
-    }
 }
 
 /// A table whose findings are announced once the stream has reached them.

@@ -1,8 +1,8 @@
 //! Decides when a table is held by the mark `begin`, and when its hold ends (invariant 23).
 
 use super::{
-    announcer::Reading,
     description::tombstone,
+    reading::Reading,
     states::{States, is_superseded},
 };
 use levada_connector_api::SourceRecord;

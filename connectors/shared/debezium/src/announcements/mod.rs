@@ -20,8 +20,10 @@ mod description;
 mod holds;
 mod numbers;
 mod previous;
+mod reading;
 mod states;
 #[cfg(test)]
 mod tests;
 
-pub use announcer::{Announcer, DueTable, Reading, approve, read_marking};
+pub use announcer::{Announcer, DueTable, approve, read_marking};
+pub use reading::Reading;

@@ -1,6 +1,6 @@
 //! Keeps a history in step with what its change log contains, as opposed to what the catalog shows.
 
-use super::{History, MAX_CHANGES};
+use super::{History, MAX_CHANGES, Previous, previous};
 use crate::{
     change::{Certainty::Likely, Change, ChangeSubject, diff::is_redefined, earlier_files::unfollowed_renames},
     row_filter::Refiltering,
@@ -9,8 +9,25 @@ use crate::{
         type_rules::TypeRules,
     },
 };
+use levada_table_format::records::Description;
 
 impl History {
+    /// The table as it was before its first announced change, with what is known about still earlier events. Once that is
+    /// announced, this is the present table. `None` if its definition is not stored.
+    ///
+    /// An offset does not have its table's name, the order of its key, or the kinds of its masks. So the name is empty, the key
+    /// is in the order of its numbers, and each mask is [`MaskKind::Constant`]. The only types are `json`, `json[]` and `text`.
+    pub fn previous_description(&self) -> Option<Description> {
+        previous::describe(self)
+    }
+
+    /// Keeps the table of the unannounced events, which a change is about to replace.
+    pub(super) fn keep_previous(&mut self) {
+        if self.findings.is_inherited && self.last_announced.version == 0 && self.previous.is_none() {
+            self.previous = Previous::of(self).map(Box::new);
+        }
+    }
+
     pub(super) fn has_unchecked_rename(&self) -> bool {
         !self.former_topics.is_empty() && !self.written.follows_renames
     }

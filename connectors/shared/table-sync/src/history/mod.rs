@@ -17,13 +17,14 @@ mod renamed_columns;
 mod routes;
 mod scan;
 mod stored;
+mod unannounced;
 
 pub use announced::{Announced, Findings, Numbering};
 pub use between_scans::Entry;
 pub use histories::Histories;
 pub use moves::KeptTopic;
 pub use names::Names;
-pub use previous::{Previous, Unannounced};
 pub use routes::{Route, Routes};
 pub use scan::{Continuity, Scan};
 pub use stored::{History, MAX_CHANGES, TABLE_KEY};
+pub use unannounced::{Previous, Unannounced};

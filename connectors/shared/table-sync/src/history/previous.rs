@@ -1,50 +1,16 @@
 //! Describes the events that a topic has got without an announcement: those of releases up to 0.6.0, and those that were
 //! written beside such a release's workers. Pure.
 
-use super::{History, MAX_CHANGES};
+use super::{History, MAX_CHANGES, Previous, Unannounced};
 use crate::{
-    change::{Certainty::Likely, ChangeSubject, earlier_files::EarlierFiles},
+    change::{Certainty::Likely, ChangeSubject},
     table::{
         identity::{Column, Table},
         revision::Revision,
     },
 };
-use levada_table_format::{
-    is_default,
-    records::{ColumnDescription, Description, EarlierEvents, MaskKind, PastStart},
-};
-use serde::{Deserialize, Serialize};
+use levada_table_format::records::{ColumnDescription, Description, EarlierEvents, MaskKind, PastStart};
 use std::collections::BTreeMap;
-
-/// What a history knows about its unannounced events. It is the stored format of releases up to 0.6.0.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Unannounced {
-    /// Whether some of them have another key or other types.
-    #[serde(rename = "levada_redefined", skip_serializing_if = "is_default")]
-    pub(crate) is_redefined: bool,
-    /// Whether those are known to differ only in their types.
-    #[serde(rename = "levada_only_retyped", skip_serializing_if = "is_default")]
-    pub(super) is_only_retyped: bool,
-    #[serde(rename = "earlier", skip_serializing_if = "is_default")]
-    pub(super) files: EarlierFiles,
-}
-
-impl Unannounced {
-    /// Notes that a query must skip the events before the last truncation.
-    pub(super) fn redefine(&mut self, keeps_key: bool) {
-        self.is_only_retyped = keeps_key && (self.is_only_retyped || !self.is_redefined);
-        self.is_redefined = true;
-    }
-}
-
-/// A table as its unannounced events have it, from its first change until that is announced. It is a stored format.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Previous {
-    pub(super) table: Table,
-    earlier: EarlierEvents,
-}
 
 impl Previous {
     /// The table of a history, as far as its description needs it.
@@ -168,6 +134,7 @@ fn sql_type(column: &Column) -> &'static str {
 mod tests {
     use super::*;
     use levada_table_format::records::Conversion;
+    use serde::Deserialize as _;
     use serde_json::{Value, json};
 
     fn described(mut offset: Value) -> Description {

@@ -3,7 +3,7 @@
 use super::{
     announced::{Announced, Findings},
     names::Names,
-    previous::{self, Previous, Unannounced},
+    unannounced::{Previous, Unannounced},
 };
 use crate::{
     change::{
@@ -20,7 +20,7 @@ use crate::{
         written::Written,
     },
 };
-use levada_table_format::{is_default, records::Description};
+use levada_table_format::is_default;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,7 +99,7 @@ pub struct History {
     /// (invariant 16).
     #[serde(skip_serializing_if = "is_default")]
     pub has_exposed_rows: bool,
-    /// See [`Description::hides_since_ms`].
+    /// See [`Description::hides_since_ms`](levada_table_format::records::Description::hides_since_ms).
     #[serde(skip_serializing_if = "is_default")]
     pub hides_since_ms: Option<i64>,
     /// When it was first captured, if it had a mask then. That counts as `hides_since_ms` for a truncating mask.
@@ -154,25 +154,14 @@ impl History {
         self.earlier_doubts.including(&self.changes)
     }
 
-    /// The table as it was before its first announced change, with what is known about still earlier events. Once that is
-    /// announced, this is the present table. `None` if its definition is not stored.
-    ///
-    /// An offset does not have its table's name, the order of its key, or the kinds of its masks. So the name is empty, the key
-    /// is in the order of its numbers, and each mask is [`MaskKind::Constant`]. The only types are `json`, `json[]` and `text`.
-    pub fn previous_description(&self) -> Option<Description> {
-        previous::describe(self)
-    }
-
     /// The table that [`Self::previous_description`] describes.
     pub fn previous_table(&self) -> Option<&Table> {
         self.previous.as_ref().map(|previous| &previous.table).or(self.identity.as_ref())
     }
 
-    /// Keeps the table of the unannounced events, which a change is about to replace.
-    pub(super) fn keep_previous(&mut self) {
-        if self.findings.is_inherited && self.last_announced.version == 0 && self.previous.is_none() {
-            self.previous = Previous::of(self).map(Box::new);
-        }
+    /// Whether some of its unannounced events may have another key than the last of them.
+    pub fn may_have_other_unannounced_key(&self) -> bool {
+        self.unannounced.is_redefined && !self.unannounced.is_only_retyped
     }
 
     /// Its topic, given the one of its table's name. That changes with `topic.delimiter`.
