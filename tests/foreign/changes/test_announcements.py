@@ -41,9 +41,7 @@ TABLES = """
     CREATE TABLE copy.swapped (id int PRIMARY KEY, n int); INSERT INTO copy.swapped VALUES (1, 0), (2, 0);
     CREATE TABLE copy.converted (id int PRIMARY KEY, amount decimal(12, 2)); INSERT INTO copy.converted VALUES (1, 1.25), (2, 2.25);
     CREATE TABLE copy.resent (id int PRIMARY KEY, amount int); INSERT INTO copy.resent VALUES (0, 0)"""
-# A repair looks up each key before it deletes the row. For a table as small as this one, the planner could scan it instead.
 PARTITIONS = """
-    ALTER DATABASE postgres SET enable_hashjoin = off; ALTER DATABASE postgres SET enable_mergejoin = off;
     CREATE TABLE copy.days (id int PRIMARY KEY, amount int) PARTITION BY RANGE (id);
     CREATE TABLE copy.oldest PARTITION OF copy.days FOR VALUES FROM (0) TO (100);
     CREATE TABLE copy.newest PARTITION OF copy.days FOR VALUES FROM (100) TO (1000)"""

@@ -37,8 +37,6 @@ def test_the_remaining_partitions_are_not_read_and_no_row_of_the_source_is_delet
             eventually(lambda table=table: tables.query(table, "SELECT count(*) FROM {table}"), [(count,)], tables.worker)
         tables.wait_until_complete()
 
-    # A repair looks up each key before it deletes the row. For a table as small as these, the planner would scan it instead.
-    pg.sql("ALTER DATABASE postgres SET enable_hashjoin = off; ALTER DATABASE postgres SET enable_mergejoin = off")
     pg.sql("".join(map(create_table, TYPES)))
     tables = Tables(daemons(), source(pg))
     expect_rows(DAYS * ROWS_PER_DAY)

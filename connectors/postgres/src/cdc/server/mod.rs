@@ -10,6 +10,7 @@ mod inspect;
 mod keyless;
 mod opening;
 mod part;
+mod pruning;
 mod published;
 mod publishing;
 mod reselect;

@@ -2,6 +2,7 @@
 
 use super::{
     conditions::without_hidden_values,
+    pruning::pruning_condition,
     snapshot::{self, own_rows},
 };
 use crate::{
@@ -101,8 +102,16 @@ pub(crate) fn repair_statement(
     };
     let list = |each: &dyn Fn(&String) -> String| table.column_names().iter().map(each).collect::<Vec<_>>().join(", ");
     let equal = key.iter().zip(2..).map(|(name, place)| format!("t.{} = v.column{place}", identifier(name)));
+
+    let mut pruning = String::new();
+    if info.kind == b'p' {
+        for (part, (name, kind)) in key.iter().zip(&types).enumerate() {
+            pruning += &pruning_condition(&identifier(name), kind, keys.iter().map(|values| values[part].as_str()));
+        }
+    }
+
     Ok(format!(
-        "COPY (SELECT {}, t.{} IS NULL FROM (VALUES {rows}) v LEFT JOIN (SELECT {} FROM {} WHERE ({})) t ON {} \
+        "COPY (SELECT {}, t.{} IS NULL FROM (VALUES {rows}) v LEFT JOIN (SELECT {} FROM {} WHERE ({}){pruning}) t ON {} \
          ORDER BY v.column1) TO STDOUT",
         list(&column),
         identifier(first),

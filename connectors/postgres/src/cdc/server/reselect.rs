@@ -4,7 +4,10 @@
 //! The stream waits meanwhile, so all tables share one round trip, and their present columns may need one more.
 //! Each table has its own transaction, so that no lock is held while another one is awaited (invariant 14).
 
-use super::database::{Database, is_worth_a_new_session};
+use super::{
+    database::{Database, is_worth_a_new_session},
+    pruning::pruning_condition,
+};
 use crate::{
     catalog::{self, TableId, number, text},
     cdc::machine::{LONG_WAIT, ReselectRequest, Reselected, TableValues, ValueSource, WantedValues},
@@ -203,7 +206,7 @@ fn transaction(database: &Database<'_>, wanted: &WantedValues, present: &HashMap
     } else if let Some(own) = &table.mirrored {
         statements.push(REJECT_POLICIES.to_owned());
         let names = present.and_then(|present| present_names(wanted, own, present));
-        statements.extend(names.map(|names| statement(&names, &wanted.keys)));
+        statements.extend(names.map(|names| statement(&names, wanted)));
     } else {
         let renamed = present.and_then(|present| Some((renamed_names(wanted, present)?, &present.id)));
         let (mut names, id) = renamed.unwrap_or_else(|| (announced_names(wanted), &table.id));
@@ -213,7 +216,7 @@ fn transaction(database: &Database<'_>, wanted: &WantedValues, present: &HashMap
 
         // A hidden row would count as deleted, and its event would keep the placeholder.
         statements.push(require_all_rows(&id.quoted()));
-        statements.push(statement(&names, &wanted.keys));
+        statements.push(statement(&names, wanted));
     }
 
     let until = if wanted.source == ValueSource::Version { WAL_END } else { "0" };
@@ -358,7 +361,8 @@ fn present_names(wanted: &WantedValues, own: &Mirrored, table: &PresentTable) ->
 }
 
 /// One query for all rows. The first column of each row is its index in the request.
-fn statement(Names { table, fields, key, condition }: &Names, keys: &[Vec<Option<String>>]) -> String {
+fn statement(Names { table, fields, key, condition }: &Names, wanted: &WantedValues) -> String {
+    let keys = &wanted.keys;
     let mut sql = "SELECT k.n".to_owned();
     for field in fields {
         let _ = write!(sql, ", {field}");
@@ -366,8 +370,13 @@ fn statement(Names { table, fields, key, condition }: &Names, keys: &[Vec<Option
 
     let columns: Vec<_> = key.iter().enumerate().map(|(part, (_, kind))| (format!("k{part}"), kind.as_str())).collect();
     let _ = write!(sql, " FROM {} JOIN {table} t ON true", values(keys, &columns));
-    for (part, (name, _)) in key.iter().enumerate() {
-        let _ = write!(sql, " AND t.{} = k.k{part}", identifier(name));
+    for (part, (name, kind)) in key.iter().enumerate() {
+        let column = format!("t.{}", identifier(name));
+        let _ = write!(sql, " AND {column} = k.k{part}");
+
+        if wanted.table.is_partitioned {
+            sql += &pruning_condition(&column, kind, keys.iter().filter_map(|texts| texts.get(part)?.as_deref()));
+        }
     }
     if let Some(condition) = condition {
         let _ = write!(sql, " AND {condition}");
