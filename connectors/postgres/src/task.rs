@@ -115,20 +115,21 @@ impl SourceTask for PostgresSourceTask {
             return Ok(PackedBatch::default());
         }
 
-        let mut left = max_wait;
+        let began = Instant::now();
         loop {
-            let nap = left.min(MAX_SLEEP);
+            let nap = max_wait.saturating_sub(began.elapsed()).min(MAX_SLEEP);
             match running.reader()?.pop(nap) {
                 Popped::Delivery(mut delivery) => {
                     running.settings.table_changes.store_announced(std::mem::take(&mut delivery.announced));
                     let batch = running.handover.accept(delivery);
-                    return Ok(running.with_histories(batch));
+                    if !running.handover.is_gathering() {
+                        return Ok(running.with_histories(batch));
+                    }
                 }
                 Popped::End(end) => return running.ended(end),
                 Popped::Nothing => {}
             }
-            left = left.saturating_sub(nap);
-            if left.is_zero() || running.settings.context.cancelled() {
+            if began.elapsed() >= max_wait || running.settings.context.cancelled() {
                 return Ok(running.with_histories(PackedBatch::default()));
             }
         }

@@ -8,11 +8,15 @@ use crate::{
     table_schema,
 };
 use levada_connector_api::{
-    Checkpoint, ConnectorError, ErrorKind, Reach, SourceOffset, SourcePartition, packed::PackedBatch,
+    Checkpoint, ConnectorError, ErrorKind, Reach, SourceOffset, SourcePartition,
+    packed::{PackedBatch, PolledRecord},
 };
 use levada_connector_debezium::gap_wait::Mismatch;
 use levada_table_sync::Resumption;
 use std::{collections::BTreeMap, sync::Arc};
+
+/// The most announcements that share a batch. A live change waits until the worker has created their topics.
+const MAX_GATHERED: usize = 256;
 
 /// Where a reader begins.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +44,9 @@ pub(crate) struct Handover {
     /// Table schema checkpoints that are held back until the next position. An exactly-once worker may commit at any
     /// checkpoint, and rows that no position covers would then be resent.
     table_schemas: Vec<Checkpoint>,
+    /// The announcements of empty tables, which wait for the next row or position. The worker creates the topics of one batch,
+    /// and registers their schemas, in one request each.
+    gathered: Vec<PolledRecord>,
     /// Whether a position covers all records so far.
     is_covered: bool,
     marks_boundaries: bool,
@@ -59,6 +66,7 @@ impl Handover {
             is_covered: stored.is_some(),
             restart: Restart { position: stored, ..Restart::default() },
             table_schemas: Vec::new(),
+            gathered: Vec::new(),
             marks_boundaries: config.preset.marks_boundaries(),
             has_uncovered_changes: false,
             failures: 0,
@@ -81,8 +89,17 @@ impl Handover {
         self.is_covered
     }
 
+    /// Whether the last delivery waits for further ones, so that its batch was empty.
+    pub(crate) fn is_gathering(&self) -> bool {
+        !self.gathered.is_empty()
+    }
+
     /// Converts a delivery to the runtime's batch.
-    pub(crate) fn accept(&mut self, delivery: Delivery) -> PackedBatch {
+    pub(crate) fn accept(&mut self, mut delivery: Delivery) -> PackedBatch {
+        if self.is_gathering() {
+            delivery.records.splice(..0, self.gathered.drain(..));
+        }
+
         let mut checkpoints = Vec::new();
         let after = delivery.records.len();
         self.has_uncovered_changes =
@@ -115,6 +132,13 @@ impl Handover {
             checkpoints.push(Checkpoint { after, partition: Arc::clone(&self.partition), offset, reach: Reach::All });
         }
         checkpoints.extend(delivery.boundary.map(|boundary| boundary.checkpoint(after)));
+
+        let has_no_value =
+            |record: &PolledRecord| matches!(record, PolledRecord::Plain(record) if record.value.is_null());
+        if checkpoints.is_empty() && after < MAX_GATHERED && delivery.records.iter().all(has_no_value) {
+            self.gathered = delivery.records;
+            return PackedBatch::default();
+        }
         PackedBatch { records: delivery.records, checkpoints }
     }
 

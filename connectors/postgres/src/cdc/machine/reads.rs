@@ -56,7 +56,7 @@ const RETRY: Duration = Duration::from_millis(50);
 const FIRST_PART_WAIT: Duration = Duration::from_millis(250);
 /// The interval between offsets within a part. An exactly-once worker can commit only at one, but one in each batch is costly.
 const OFFSET_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval between offsets while many tables wait for their loads.
+/// The least interval between offsets while many tables wait for their loads.
 const MANY_LOADS_OFFSET_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Positions are LSNs, and rows are lines of COPY.
@@ -553,7 +553,8 @@ impl Reads {
         }
 
         self.mirrored.undoable = None;
-        let interval = if self.loads.stores_each_part() { OFFSET_INTERVAL } else { MANY_LOADS_OFFSET_INTERVAL };
+        let interval =
+            if self.loads.stores_each_part() { OFFSET_INTERVAL } else { self.loads.paced(MANY_LOADS_OFFSET_INTERVAL) };
         needs_offset |= capture.planner.copies.has_unstored()
             || *self.due.offset.get_or_insert(now.elapsed + interval) <= now.elapsed;
         if !needs_offset && let Some(rows) = capture.take_delivery(None) {

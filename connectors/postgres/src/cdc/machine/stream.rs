@@ -617,7 +617,8 @@ impl Stream {
             }
             Chore::Names if between => self.commands.extend(self.names.work(&mut self.capture, now)),
             Chore::Joins if between => {
-                self.commands.extend(self.joins.as_mut().and_then(|joins| joins.work(&mut self.capture, now)));
+                let loads = &self.reads.loads;
+                self.commands.extend(self.joins.as_mut().and_then(|joins| joins.work(&mut self.capture, loads, now)));
             }
             Chore::Findings if between => self.commands.extend(self.findings.work(&mut self.capture)),
             Chore::Reads if between => {

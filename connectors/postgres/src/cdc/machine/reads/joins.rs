@@ -4,7 +4,7 @@
 //! A table first waits for the transactions that were writing to it, whose changes the stream may lack. It then waits until the
 //! stream has caught up, so that no event from an earlier membership or an earlier table of that name follows its rows.
 
-use super::{Scheduler, read_failures::classify};
+use super::{Scheduler, loads::Loads, read_failures::classify};
 use crate::{
     cdc::machine::{
         command::{Command, Query},
@@ -44,11 +44,11 @@ pub(crate) struct Joins {
 
 impl Joins {
     /// Takes the step that is due between two transactions.
-    pub(crate) fn work(&mut self, capture: &mut Capture, now: Now) -> Option<Command> {
+    pub(crate) fn work(&mut self, capture: &mut Capture, loads: &Loads, now: Now) -> Option<Command> {
         if self.due_at > now.elapsed {
             return None;
         }
-        self.due_at = now.elapsed + CHECK_INTERVAL;
+        self.due_at = now.elapsed + loads.paced(CHECK_INTERVAL);
         if capture.ledger.tables.has_named_whole() {
             return None;
         }

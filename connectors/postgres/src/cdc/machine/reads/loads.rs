@@ -39,10 +39,14 @@ use levada_table_sync::source::{
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
+    time::Duration,
 };
 
 /// With more waiting tables, not every part gets an offset. Each offset lists them, so the cost would be quadratic.
 const MANY_TABLES: usize = 8;
+/// The time that each waiting table adds between two steps that walk all tables, and the limit of that interval.
+const PAUSE_PER_TABLE: Duration = Duration::from_millis(1);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// A table of up to this many pages frees its session at once.
 const SMALL_TABLE_PAGES: u64 = 128;
 
@@ -89,6 +93,12 @@ impl Loads {
     /// Whether the end of a part is worth an offset of its own.
     pub(super) fn stores_each_part(&self) -> bool {
         self.oids.len() <= MANY_TABLES
+    }
+
+    /// The interval of a periodic step that walks all tables. At its `usual` one, such a step would leave the loads less time
+    /// the more tables there are.
+    pub(super) fn paced(&self, usual: Duration) -> Duration {
+        pause_for(self.oids.len()).max(usual)
     }
 
     /// The unfinished loads, in the order of their tables' names.
@@ -449,4 +459,23 @@ fn check_rows(capture: &mut Capture, plan: &Arc<PartPlan>, rows: Vec<Bytes>) -> 
 
 fn purpose(oid: u32) -> Purpose {
     Purpose::Load(oid.into())
+}
+
+fn pause_for(tables: usize) -> Duration {
+    PAUSE_PER_TABLE.saturating_mul(u32::try_from(tables).unwrap_or(u32::MAX)).min(MAX_PAUSE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steps_over_all_tables_are_rarer_while_many_wait() {
+        let interval_ms = |tables: u32| {
+            let loads = Loads { oids: (0..tables).map(|oid| (oid.to_string(), oid)).collect(), ..Loads::default() };
+            loads.paced(Duration::from_millis(500)).as_millis()
+        };
+
+        assert_eq!([0, 400, 3000, 10_000].map(interval_ms), [500, 500, 3000, 5000]);
+    }
 }

@@ -10,7 +10,7 @@ use crate::{
     error::Error,
     offset::Position,
 };
-use levada_connector_api::{Config, ConnectorConfig, ErrorKind};
+use levada_connector_api::{Config, ConnectorConfig, ErrorKind, SourceRecord, Value};
 use std::time::Duration;
 
 fn config(keys: &[(&str, &str)]) -> SourceConfig {
@@ -175,4 +175,20 @@ fn a_mirror_reconnects_within_a_read_but_not_within_streamed_changes() {
         handover.accept(Delivery { has_uncovered_changes, ..Delivery::default() });
         assert_eq!(handover.failed(Error::Broken(std::io::ErrorKind::BrokenPipe.into())).kind, kind);
     }
+}
+
+#[test]
+fn the_announcements_of_empty_tables_share_the_batch_of_the_next_row() {
+    let mut handover = Handover::new(&config(&[]), None);
+    let mut topics_after = |topic: &str, value: Value| -> Vec<String> {
+        let delivery = Delivery { records: vec![SourceRecord::new(topic, value).into()], ..Delivery::default() };
+        handover.accept(delivery).unpack().records.iter().map(|record| record.topic.to_string()).collect()
+    };
+
+    assert!(topics_after("a", Value::Null).is_empty());
+    assert!(topics_after("b", Value::Null).is_empty());
+    assert_eq!(topics_after("c", Value::String("row".into())), ["a", "b", "c"]);
+
+    let released: Vec<_> = (0..1000).map(|_| topics_after("d", Value::Null).len()).filter(|count| *count > 0).collect();
+    assert_eq!(released, [256; 3]);
 }
