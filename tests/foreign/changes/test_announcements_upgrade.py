@@ -113,9 +113,8 @@ def test_a_mixed_group_announces_a_migration_only_after_its_older_worker_has_lef
     def rows(sink: str, name: str) -> list[dict[str, Any]]:
         return list(duckdb_query(sinks[sink], f"{name}.copy.busy", "SELECT id, vat FROM {table} ORDER BY id").to_pylist())
 
-    def idle_columns() -> dict[tuple[str, str], list[list[str]]]:
-        return {(name, sink): [columns(sinks[sink], f"{name}.copy.{table}") for table in ("idle", "narrowed")]
-                for name in names for sink in sinks}
+    def idle_columns(name: str) -> dict[str, list[list[str]]]:
+        return {sink: [columns(sinks[sink], f"{name}.copy.{table}") for table in ("idle", "narrowed")] for sink in sinks}
 
     database.sql("".join(map(TABLE.format, ["idle", "narrowed", "busy", "untouched"])))
     bootstrap = daemons().bootstrap
@@ -153,6 +152,10 @@ def test_a_mixed_group_announces_a_migration_only_after_its_older_worker_has_lef
         assert [len(events(bootstrap, f"{name}.copy.{table}")) for table in ("idle", "narrowed", "busy")] == [1, 1, 2]
         assert len(records(bootstrap, f"{name}.copy.untouched")) == 1
 
-    # The idle tables have their columns, whichever release has noticed the migration and whichever ran the sink.
-    migrated = {(name, sink): [["id", "note", "vat"], ["id"]] for name in names for sink in sinks}
-    eventually(idle_columns, migrated, new.rest)
+    # What this release has noticed reaches the idle tables, whichever release ran their sink.
+    migrated = {sink: [["id", "note", "vat"], ["id"]] for sink in sinks}
+    eventually(lambda: idle_columns("shop2"), migrated, new.rest)
+
+    # The older release's offsets do not say what it has yet to deliver, so its migrations need the documented remedy.
+    run_command(new, "resync", "shop1", "copy.idle", "copy.narrowed", "--yes")
+    eventually(lambda: idle_columns("shop1"), migrated, new.rest)
