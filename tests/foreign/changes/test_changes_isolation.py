@@ -9,7 +9,7 @@ from fixtures import waiting
 from fixtures.changes.change_files import current_rows, eventually
 from fixtures.changes.configs import create, database, pg, source  # noqa: F401
 from fixtures.changes.pipeline import Pipeline, cli
-from fixtures.changes.repairs import changes
+from fixtures.changes.repairs import changes, wait_until_complete
 from fixtures.changes.verification import EQUAL, verify
 from fixtures.databases import postgres
 from fixtures.worker.health import health, problems
@@ -257,4 +257,10 @@ def test_a_table_that_is_migrated_before_its_first_scan_is_read_again(daemons, d
     database.sql("""CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1); ALTER TABLE copy.t ADD n int DEFAULT 7;
                     CREATE TABLE copy.u (id int PRIMARY KEY); INSERT INTO copy.u VALUES (1); ALTER TABLE copy.u CHANGE id n int""")
     pipe.expect("t", "*", [(1, 7)])
-    pipe.expect("u", "n", [(1,)])
+
+    # The files keep the first name of the renamed key, and the view has the present one.
+    pipe.expect("u", "*", [(1,)])
+    wait_until_complete(pipe)
+    with duckdb.connect() as sql:
+        sql.execute(cli(pipe.daemon, "pipelines", "sql", "shop").stdout)
+        assert sql.sql("FROM u").to_arrow_table().to_pylist() == [{"n": 1}]

@@ -104,6 +104,8 @@ class Run:
         self.allowed_rows: dict[str, float] = dict.fromkeys(TABLES, math.inf)
         self.may_truncate = set(TABLES)
         self.counted: Counter[tuple[str, str]] = Counter()
+        # The tables that have lost a column since the last count, so that an earlier query has to fail.
+        self.narrowed: set[str] = set()
         # Readers see the target's files together with those that a loader has moved away.
         self.moved = nodes.directory / "moved"
         self.visible = nodes.directory / "visible"
@@ -227,8 +229,15 @@ class Run:
     def check_readable(self) -> None:
         """During a repair, the query still returns each row that existed at the last check and exists now."""
         for table in set(TABLES) - self.may_truncate:
-            with self.reader() as sql:
-                found = {row[0] for row in sql.sql(self.queries[table]).select("id").fetchall()}
+            try:
+                with self.reader() as sql:
+                    found = {row[0] for row in sql.sql(self.queries[table]).select("id").fetchall()}
+            except duckdb.Error as error:
+                # The sink has reached the migration between the query and the copy of the files.
+                if table in self.narrowed and "since this script was printed" in str(error):
+                    continue
+                raise
+
             assert self.checked_ids[table] & self.ids(table) <= found, table
 
     def check_rows_written_again(self) -> None:
@@ -242,6 +251,7 @@ class Run:
 
         self.allowed_rows = dict.fromkeys(TABLES, 0)
         self.may_truncate.clear()
+        self.narrowed.clear()
 
     def query(self, table: str) -> str:
         query = QUERY.replace("lake/shop.public.orders", f"shop.public.{table}")
@@ -354,7 +364,6 @@ class Run:
         self.database.sql(f"ALTER TABLE {table} ADD c{self.number()} int DEFAULT {self.number()}")
 
     def rename_column(self, table: str) -> None:
-        self.allow_rows(table)
         self.database.sql(f"ALTER TABLE {table} RENAME {self.columns(table)[-1]} TO c{self.number()}")
 
     def convert_column(self, table: str) -> None:
@@ -363,6 +372,7 @@ class Run:
         self.database.sql(f"ALTER TABLE {table} ALTER {self.columns(table)[-1]} TYPE {kind} USING id * 3")
 
     def replace_column(self, table: str) -> None:
+        self.narrowed.add(table)
         self.database.sql(f"ALTER TABLE {table} DROP {self.columns(table)[-1]}, ADD c{self.number()} int")
 
     def change_key(self, table: str) -> None:
@@ -372,6 +382,7 @@ class Run:
     def change_column_list(self, _: str) -> None:
         self.allow_truncation(self.excluded[0])
         self.excluded = self.dice.choice([f"{table}.hidden" for table in TABLES if table != self.excluded[0]])
+        self.narrowed.add(self.excluded[0])
         cli(self.node, "connectors", "stop", "shop", "--wait")
         cli(self.node, "connectors", "config", "shop", "--yes", "--set", f"column.exclude.list=public.{self.excluded}")
         cli(self.node, "connectors", "resume", "shop")

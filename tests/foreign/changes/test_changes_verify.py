@@ -186,12 +186,15 @@ def test_a_new_or_renamed_table_does_not_differ_before_its_read(daemons, pg):  #
 
     def verdicts():
         tables = json.loads(cli(daemon, "verify", "lake", "-o", "json").stdout)["tables"]
-        found = {table["table"].split(".")[-1]: table["verdict"] for table in tables}
-        assert "different" not in found.values(), tables
-        return [found.get("renamed"), found.get("added")]
+        assert "different" not in [table["verdict"] for table in tables], tables
+
+        # The folder of the renamed table keeps its first name.
+        found = {name: table["verdict"] for table in tables for name in table["source_tables"]}
+        return [found.get("public.renamed"), found.get("public.added")]
 
     pg.sql("ALTER TABLE old RENAME TO renamed; CREATE TABLE added (id int PRIMARY KEY); INSERT INTO added VALUES (1)")
     levada.wait_for(lambda: verdicts() == ["equal", "equal"], 90, daemon.log_tail)
+    assert sorted(path.name for path in daemon.directory.glob("lake/shop.*")) == ["shop.public.added", "shop.public.old"]
 
 
 @pytest.mark.parametrize(("subcommand", "connector"), [

@@ -493,11 +493,17 @@ def test_an_edit_says_which_rows_go_and_which_come(daemons, database):  # noqa: 
 
 
 @SLOW
-def test_a_later_sink_skips_the_old_records_of_a_renamed_table(daemons, database):  # noqa: F811
+@pytest.mark.parametrize("keeps_topic", [True, False], ids=["kept", "moved"])
+def test_a_later_sink_skips_the_old_records_of_a_renamed_table(daemons, database, keeps_topic):  # noqa: F811
     lake = bills(daemons, database)
     database.sql(f"ALTER TABLE copy.bills RENAME TO {'' if is_postgres(database) else 'copy.'}invoices")
     database.sql("UPDATE copy.invoices SET amount = 1")
     assert ids(lake, "invoices") == [1, 3]
+
+    if not keeps_topic:
+        lake.run("resync", "shop", "copy.invoices")
+        assert ids(lake, "invoices") == [1, 3]
+    assert (lake.node.directory / "lake/shop.copy.invoices").exists() != keeps_topic
 
     assert configure(lake, {"row.filter.open.keep": "tenant NOT IN (3, 42)"}).status == 200
     eventually(lambda: ids(lake, "invoices"), [1], lake.rest)

@@ -4,9 +4,9 @@ A seeded writer moves money between tables, and records the database's state aft
 transaction through the catalog must return one of those states. `LEVADA_TEST_SEEDS` is the number of slow runs.
 """
 import contextlib
+import functools
 import os
 import random
-import re
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -17,10 +17,10 @@ from typing import Any
 import confluent_kafka
 import pytest
 from pyiceberg.catalog.rest import RestCatalog
-from pyiceberg.exceptions import BadRequestError, NoSuchTableError
+from pyiceberg.exceptions import BadRequestError
 
 from fixtures import levada
-from fixtures.changes.announcements import announcements, marks
+from fixtures.changes.announcements import announcements, marks, operations
 from fixtures.changes.configs import create, database, pg, source  # noqa: F401
 from fixtures.changes.moments import UPSERT, iceberg_sink, run_command
 from fixtures.changes.pipeline import cli
@@ -73,8 +73,8 @@ class Bank:
         rows = ", ".join(f"({key}, {self.dice.randrange(10**6)}.25)" for key in range(ROWS))
         return f"INSERT INTO copy.{table} (id, amount) VALUES {rows}"
 
-    def commit(self, statements: str) -> None:
-        """Runs statements of which at most one commit changes the tables."""
+    def commit(self, statements: str) -> int:
+        """Runs statements of which at most one commit changes the tables. Returns the first commit with the resulting state."""
         with self.lock:
             sums = " UNION ALL ".join(f"SELECT {index} AS n, count(*), coalesce(sum(amount), 0) FROM copy.{name}"
                                       for index, name in enumerate(self.names.values()))
@@ -82,7 +82,7 @@ class Bank:
             state = tuple((int(count), Decimal(amount)) for _, count, amount in map(str.split, lines))
 
             self.commits += 1
-            self.states.setdefault(state, self.commits)
+            return self.states.setdefault(state, self.commits)
 
     def transfer(self) -> None:
         amount = self.dice.randrange(100, 10**5) / 100
@@ -97,11 +97,11 @@ class Bank:
             return "; ".join(f"ALTER TABLE copy.{old} RENAME TO {new}" for old, new in pairs)
         return "RENAME TABLE " + ", ".join(f"copy.{old} TO copy.{new}" for old, new in pairs)
 
-    def rename(self, table: str, name: str) -> None:
+    def rename(self, table: str, name: str) -> int:
         with self.lock:
             statement = self.renaming((self.names[table], name))
             self.names[table] = name
-            self.commit(statement)
+            return self.commit(statement)
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -133,7 +133,7 @@ class Run:
         self.reader = reader
         self.node = daemons()
         self.dropped_days = 0
-        # While a table is renamed, readers use either of its names, and may find no table with that name.
+        # While a table is renamed, readers look up its name.
         self.renamed: str | None = None
         # While the node is killed, a transaction may fail.
         self.kills = 0
@@ -149,16 +149,37 @@ class Run:
         rows = QUERIES.submit(duckdb_query, Warehouse(""), "", f"DETACH DATABASE IF EXISTS shop; {attach}; {statements}", self.reader)
         return list(rows.result().to_pylist())
 
+    def served_names(self) -> dict[str, str]:
+        """The name of each table in the catalog, which must list a renamed table under exactly one."""
+        names = {table: table for table in TABLES}
+
+        if renamed := self.renamed:
+            listed = {name for _, name in self.catalog().list_tables("copy")} & {renamed, MOVED}
+            assert len(listed) == 1, f"the catalog lists {renamed} as {listed}"
+            names[renamed] = listed.pop()
+        return names
+
     def read(self, pause_ms: int = 0) -> int:
-        """The commit that one transaction sees. A row with a NULL does not count, so a column without its values shows."""
-        names = {table: self.dice.choice([table, MOVED]) if table == self.renamed else table for table in TABLES}
+        """The commit that one transaction sees. It is repeated only if the catalog has advanced past a rename meanwhile."""
+        while True:
+            names = self.served_names()
+            try:
+                state = self.read_state(names, pause_ms)
+            except AssertionError:
+                if names == self.served_names():
+                    raise
+            else:
+                return self.bank.commit_of(state)
+
+    def read_state(self, names: dict[str, str], pause_ms: int) -> State:
+        """A row with a NULL does not count, so a column without its values shows."""
         reads = [f"INSERT INTO report SELECT {TABLES.index(table)}, count(*), coalesce(sum(amount), 0) "
                  f"FROM shop.copy.{names[table]} WHERE COLUMNS(*) IS NOT NULL" for table in self.dice.sample(TABLES, len(TABLES))]
         reads[1:1] = [f"SELECT sleep_ms({pause_ms})"] if pause_ms else []
 
         rows = self.query(f"BEGIN; CREATE TEMP TABLE report (n int, count bigint, amount decimal(18, 2)); {'; '.join(reads)};"
                           "FROM report ORDER BY n")
-        return self.bank.commit_of(tuple((row["count"], row["amount"]) for row in rows))
+        return tuple((row["count"], row["amount"]) for row in rows)
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[None]:
@@ -171,8 +192,7 @@ class Run:
                     commit = self.read(self.dice.choice([0, 0, 400]))
                 except AssertionError as error:
                     is_killed = kills != self.kills or kills % 2 == 1
-                    is_renamed = self.renamed and re.search(rf"\b({self.renamed}|{MOVED})\b", str(error))
-                    if "never had" in str(error) or not (is_killed or is_renamed):
+                    if "never had" in str(error) or not is_killed:
                         raise
                 else:
                     if wanted and commit > wanted["commit"]:
@@ -189,15 +209,16 @@ class Run:
                 wanted.update(commit=self.bank.commits, deadline=time.monotonic() + 120)
             reader.result()
 
-        if self.renamed:
-            self.renamed = None
-            self.catch_up()
+        self.renamed = None
 
     def why(self) -> str:
         return " ".join(cli(self.node, "why").stdout.split())
 
+    def catalog(self, warehouse: str = "current") -> RestCatalog:
+        return RestCatalog("test", uri=f"{self.node.rest_url}/iceberg", warehouse=warehouse)
+
     def load(self, table: str, warehouse: str = "current") -> Any:
-        return RestCatalog("test", uri=f"{self.node.rest_url}/iceberg", warehouse=warehouse).load_table(("copy", table))
+        return self.catalog(warehouse).load_table(("copy", table))
 
     def failure(self, table: str, warehouse: str = "current") -> str:
         try:
@@ -237,16 +258,23 @@ class Run:
         self.bank.commit(self.bank.renaming((table, "parked"), (other, table), ("parked", other)))
 
     def rename_table(self, table: str) -> None:
-        """Renames a table, and renames it back once the catalog has the new name. Each rename is a gone table and a new one."""
-        def is_listed() -> bool:
-            with contextlib.suppress(NoSuchTableError):
-                return not self.failure(MOVED)
-            return False
+        """Renames a table, and renames it back once the catalog has the new name. It stays the same Iceberg table."""
+        def is_served(name: str, renamed_at: int) -> bool:
+            earlier = self.read()
+            if self.served_names()[table] != name:
+                assert earlier <= renamed_at, f"a moment after the rename to {name} has the old name"
+                return False
 
+            assert self.read() >= renamed_at, f"a moment before the rename has the name {name}"
+            return True
+
+        uuid = self.load(table).metadata.table_uuid
         self.renamed = table
-        self.bank.rename(table, MOVED)
-        levada.wait_for(is_listed, 120, self.why)
-        self.bank.rename(table, table)
+
+        for name in (MOVED, table):
+            renamed_at = self.bank.rename(table, name)
+            levada.wait_for(functools.partial(is_served, name, renamed_at), 120, self.why)
+            assert self.load(name).metadata.table_uuid == uuid
 
     def rename_column(self, table: str) -> None:
         self.bank.commit(f"ALTER TABLE copy.{table} RENAME COLUMN {self.column(table, 3, 'column_name')} TO note{self.bank.commits}")
@@ -314,9 +342,12 @@ def check_the_announcements(run: Run) -> None:
     assert first_and_last_fields("loans") == [original, [*original, run.column("loans", 4, "column_name")]]
     assert first_and_last_fields("days") == [original, ["id", "amount", run.column("days", 3, "column_name")]]
 
-    # A new column makes no earlier event wrong. The other tables are held until a repair or a resynchronization ends.
-    assert marks_of("loans") == []
-    for table in ("checking", "savings", "days"):
+    # A new or renamed column makes no earlier event wrong, and a rename needs no read.
+    assert marks_of("loans") == marks_of("days") == []
+    assert operations(run.node, "shop.copy.days").replace("u", "") == "r" * ROWS
+
+    # The other tables are held until a repair or a resynchronization ends.
+    for table in ("checking", "savings"):
         assert marks_of(table) in (["begin", "release"], ["begin", "end"]), table
 
 

@@ -296,11 +296,14 @@ def test_the_catalog_follows_the_tables_under_their_own_names(daemons: Any, pg: 
 
     check_against_specification([it for name in ("current", "current@now", "history") for it in all_responses(node, name)])
 
-    pg.sql("INSERT INTO orders VALUES (2); ALTER TABLE old RENAME TO new; DROP TABLE dropped")
-    after = before - {("public", "old"), ("public", "dropped")} | {("public", "new")}
+    uuid = catalog.load_table("public.old").metadata.table_uuid
+    pg.sql("""INSERT INTO orders VALUES (2); ALTER TABLE old RENAME TO new; INSERT INTO new VALUES (2); DROP TABLE dropped;
+              CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)""")
+    after = before - {("public", "old"), ("public", "dropped")} | {("public", "new"), ("public", "later")}
     levada.wait_for(lambda: listed(catalog) == after, 60, lambda: listed(catalog))
     with pytest.raises(NoSuchTableError):
         catalog.load_table("public.old")
+    assert catalog.load_table("public.new").metadata.table_uuid == uuid
 
     # The stored moments need no running sink.
     run_command(node, "connectors", "stop", "current", "--wait")
@@ -308,7 +311,11 @@ def test_the_catalog_follows_the_tables_under_their_own_names(daemons: Any, pg: 
     assert ids(catalog, "public", "orders") == ids(open_catalog(node, "history"), "public", "orders") == [1, 2]
     assert ids(pinned, "public", "orders") == ids(open_catalog(node, f"current@{timestamp}"), "public", "orders") == [1]
     with pytest.raises(BadRequestError, match="cannot show this moment"):
-        pinned.load_table("public.new")
+        pinned.load_table("public.later")
+
+    # A renamed table keeps its past.
+    assert ids(catalog, "public", "new") == [1, 2]
+    assert ids(pinned, "public", "new") == [1]
 
 
 def test_a_sink_without_a_preset_lists_only_its_own_tables(daemons: Any) -> None:

@@ -78,7 +78,11 @@ def test_an_archive_with_a_renamed_key_is_equal(daemons: Any, pg: postgres.Serve
 
     remove(pg, "DROP", "p0")
     pg.sql("ALTER TABLE copy.t RENAME COLUMN id TO code")
-    levada.wait_for(lambda: "renamed to code" in lake.why(), 120, lake.why)
+    lake.wait()
+
+    with lake.reader() as sql:
+        assert sql.sql("SELECT code FROM t ORDER BY code").fetchall() == [(code,) for code in range(30)]
+    assert lake.truncations("t") == 0
     assert "10 rows that the source lacks" in lake.run("verify", "lake")
 
 
