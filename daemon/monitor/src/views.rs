@@ -154,7 +154,8 @@ impl TopicFolder {
         let last_file = self.last_file.as_deref().filter(|name| !name.contains("${"));
         let path = self.path.as_ref()?;
         let extent = *self.extent.as_ref().ok()?;
-        let (has_data, is_deferred) = (self.has_data, self.has_doubtful_path(format));
+        let has_data = self.has_data;
+        let is_deferred = self.has_doubtful_path(format);
         let folder = LogFolder { path, format, has_data, defers_failure, is_deferred, last_file, extent, label };
 
         let query = match &self.contents {

@@ -8,10 +8,9 @@
 use crate::{
     Extent, LogFolder, Past,
     conversion::{converted, is_needed},
-    folder::{file_column, set_variable},
     scope::{ADDED, OLD_ROW},
     selection::{FILLER, Selection, UNNAMED},
-    sql::{literal, lowercase_list, nulls, quoted},
+    sql::{literal, lowercase_list, nulls, quoted, set_variable},
     table::{Column, LogQuery, UnknownTypes},
     versions::instant,
 };
@@ -139,7 +138,7 @@ impl Lister<'_> {
     /// | `queries` | group, with the query that reads it from the path in `files` |
     fn plan(self) -> String {
         let pattern = self.folder.pattern();
-        let file = file_column(self.table);
+        let file = self.table.file_column();
         let files = self.files();
         let (is_cut, is_needed) = self.needed_files();
         let is_doubted = match self.unknown_types() {
@@ -259,8 +258,11 @@ impl Lister<'_> {
                 let target = literal(&quoted(&self.target(column, field.variant)));
 
                 for (rank, (name, read_as)) in [(&field.name, &field.read_as)].into_iter().chain(former).enumerate() {
-                    let (name, read_as) = (literal(name), literal(&quoted(read_as)));
-                    let (variant, is_key) = (field.variant, column.is_key);
+                    let name = literal(name);
+                    let read_as = literal(&quoted(read_as));
+                    let variant = field.variant;
+                    let is_key = column.is_key;
+
                     rows.push(format!(
                         "({era}, {name}, {rank}, {read_as}, {target}, {variant}, {is_key}, {earlier}, {number})"
                     ));

@@ -17,6 +17,7 @@ use crate::{
     iceberg::{self, Scan},
     layouts::{Listed, Lister},
     links::{ALLOWS_MISSING, Preset, STATE, unless_missing},
+    outdated::{outdating_file, unwritten_column},
     refill::whole_changes,
     scope::ADDED,
     selection::Selection,
@@ -62,7 +63,7 @@ impl LogFolder<'_> {
 
         let mut faults = vec![format!("(SELECT message FROM {STATE} WHERE message IS NOT NULL)")];
         faults.extend(fault);
-        faults.extend(if reader.is_iceberg() { self.outdating_file(table) } else { self.unwritten_column(table) });
+        faults.extend(if reader.is_iceberg() { outdating_file(self, table) } else { unwritten_column(self, table) });
         faults.extend(self.other_key(table, PLACES));
         faults.extend(reader.unknown_time());
 
@@ -132,7 +133,7 @@ impl Reader<'_> {
     fn changes(self) -> Changes {
         let Self { folder, table, past } = self;
         if self.is_iceberg() {
-            let Scan { records, selection, statement } = folder.scan(table, Some(past));
+            let Scan { records, selection, statement } = iceberg::scan(folder, table, Some(past));
             return Changes { relation: records, selection, statement, fault: None };
         }
 

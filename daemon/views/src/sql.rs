@@ -55,3 +55,8 @@ pub(crate) fn literal(text: &str) -> String {
 pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
+
+/// The statement that gives a variable the result of `query`.
+pub(crate) fn set_variable(name: &str, query: &str) -> String {
+    format!("SET VARIABLE {} = (\n  {query});\n", quoted(name))
+}

@@ -6,7 +6,7 @@ use crate::{
     conversion,
     eras::{self, Era, Field},
     scope::{ADDED, OLD_ROW},
-    sql::distinct,
+    sql::{distinct, unused_name},
 };
 use levada_connector_api::{Schema, SchemaType, SourceOffset};
 use levada_status::time::TablePeriods;
@@ -146,7 +146,8 @@ impl LogQuery {
 
     pub(crate) fn of(descriptions: &Descriptions, was_reset: bool) -> Option<Self> {
         let list: Vec<_> = descriptions.list.iter().filter(|stored| !stored.description.is_gone).collect();
-        let (first, last) = (*list.first()?, *list.last()?);
+        let first = *list.first()?;
+        let last = *list.last()?;
         let has_key = !last.description.key.is_empty();
 
         let known = first.description.earlier.as_ref().filter(|_| !descriptions.is_trimmed);
@@ -230,6 +231,11 @@ impl LogQuery {
     /// The names under which DuckDB reads their present values.
     pub(crate) fn stored_names(&self) -> Vec<String> {
         self.columns.iter().map(|column| column.stored.clone()).collect()
+    }
+
+    /// A name for the file of a row that none of its columns has.
+    pub(crate) fn file_column(&self) -> String {
+        unused_name("__file", &self.known_names.iter().cloned().collect::<Vec<_>>())
     }
 
     /// The field of a column in each era that has it, with the era's index.

@@ -3,16 +3,13 @@
 //! Task threads report them, so nothing blocks: a background writer appends the last value of each key (invariant 9). The
 //! target has the original, and its sink repeats a lost report when it starts.
 
-use super::status_record_store::StatusRecordStore;
-use levada_env::time::{self, Duration};
 use levada_table_format::records::Descriptions;
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 use tokio::sync::Notify;
 
 /// An append ends with the record that exceeds this.
 const BATCH_BYTES: usize = 256 << 10;
-const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 type Change = (String, Option<Descriptions>);
 
@@ -24,8 +21,30 @@ pub(super) struct UnstoredDescriptions {
 }
 
 impl UnstoredDescriptions {
+    /// The value of a key, which is the `stored` one unless a change is waiting.
+    pub(super) fn get(&self, key: &str, stored: impl FnOnce() -> Option<Descriptions>) -> Option<Descriptions> {
+        let unstored = self.changes.lock().get(key).cloned();
+        unstored.unwrap_or_else(stored)
+    }
+
+    /// Sets or removes the value of a key.
+    pub(super) fn put(&self, key: String, value: Option<Descriptions>) {
+        self.changes.lock().insert(key, value);
+        self.arrived.notify_one();
+    }
+
+    /// The keys with a change.
+    pub(super) fn keys(&self) -> Vec<String> {
+        self.changes.lock().keys().cloned().collect()
+    }
+
+    /// Waits until a change has arrived.
+    pub(super) async fn arrived(&self) {
+        self.arrived.notified().await;
+    }
+
     /// The changes for the next append. They stay here until it has succeeded.
-    fn batch(&self) -> Vec<Change> {
+    pub(super) fn batch(&self) -> Vec<Change> {
         let mut batch = Vec::new();
         let mut bytes = 0;
 
@@ -40,7 +59,7 @@ impl UnstoredDescriptions {
     }
 
     /// Forgets the changes of a stored batch, unless later ones have replaced them.
-    fn confirm(&self, batch: &[Change]) {
+    pub(super) fn confirm(&self, batch: &[Change]) {
         let mut changes = self.changes.lock();
         for (key, value) in batch {
             if changes.get(key) == Some(value) {
@@ -51,70 +70,12 @@ impl UnstoredDescriptions {
 }
 
 /// No topic's name has a slash.
-fn key(sink: &str, topic: &str) -> String {
+pub(super) fn key(sink: &str, topic: &str) -> String {
     format!("{topic}/{sink}")
 }
 
-fn topic_of<'a>(key: &'a str, sink: &str) -> Option<&'a str> {
+pub(super) fn topic_of<'a>(key: &'a str, sink: &str) -> Option<&'a str> {
     key.split_once('/').filter(|(_, owner)| *owner == sink).map(|(topic, _)| topic)
-}
-
-impl StatusRecordStore {
-    /// What the target of `sink` has stored about a topic that the sink reads.
-    pub fn descriptions_of(&self, sink: &str, topic: &str) -> Option<Descriptions> {
-        let key = key(sink, topic);
-        let unstored = self.unstored_descriptions.changes.lock().get(&key).cloned();
-        unstored.unwrap_or_else(|| self.descriptions.get(&key))
-    }
-
-    /// By topic, what `find` returns for the stored descriptions of `sink`.
-    pub fn find_in_descriptions<T>(
-        &self,
-        sink: &str,
-        find: impl Fn(&Descriptions) -> Option<T>,
-    ) -> BTreeMap<String, T> {
-        self.descriptions.filter_map(|key, descriptions| {
-            let topic = topic_of(key, sink)?;
-            find(descriptions).map(|found| (topic.to_owned(), found))
-        })
-    }
-
-    /// Takes a sink's report. The writer skips one that changes nothing.
-    pub(crate) fn put_descriptions(&self, sink: &str, topic: &str, descriptions: Descriptions) {
-        let descriptions = Some(descriptions).filter(|descriptions| !descriptions.list.is_empty());
-
-        self.unstored_descriptions.changes.lock().insert(key(sink, topic), descriptions);
-        self.unstored_descriptions.arrived.notify_one();
-    }
-
-    /// Removes those of a deleted sink.
-    pub fn remove_descriptions(&self, sink: &str) {
-        let mut changes = self.unstored_descriptions.changes.lock();
-        let mut keys: Vec<_> = self.descriptions.filter_map(|key, _| topic_of(key, sink).map(|_| key.to_owned()));
-        keys.extend(changes.keys().filter(|key| topic_of(key, sink).is_some()).cloned());
-
-        changes.extend(keys.into_iter().map(|key| (key, None)));
-        self.unstored_descriptions.arrived.notify_one();
-    }
-
-    /// Writes the changes until the future is dropped.
-    pub(crate) async fn run_descriptions_writer(self: Arc<Self>) {
-        loop {
-            let batch = self.unstored_descriptions.batch();
-            if batch.is_empty() {
-                self.unstored_descriptions.arrived.notified().await;
-                continue;
-            }
-
-            match self.store_all(&self.descriptions, batch.clone()).await {
-                Ok(()) => self.unstored_descriptions.confirm(&batch),
-                Err(error) => {
-                    tracing::warn!(%error, "the descriptions of tables could not be stored, will retry");
-                    time::sleep(RETRY_DELAY).await;
-                }
-            }
-        }
-    }
 }
 
 #[cfg(test)]

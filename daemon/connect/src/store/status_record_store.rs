@@ -1,16 +1,24 @@
 //! The status records in the status topic, as the monitor and the tasks read and write them.
 
 use super::{
-    retired_records::RetiredRecords, reviews::Reviews, sink_descriptions::UnstoredDescriptions,
-    status_record_map::StatusRecordMap, status_records::StatusRecords, topic::InternalTopic,
+    retired_records::RetiredRecords,
+    reviews::Reviews,
+    sink_descriptions::{UnstoredDescriptions, key, topic_of},
+    status_record_map::StatusRecordMap,
+    status_records::StatusRecords,
+    topic::InternalTopic,
     unfilled_tables::UnfilledTables,
 };
 use levada_bus::{TopicRecord, WriteRecord};
+use levada_env::time::{self, Duration};
+use levada_table_format::records::Descriptions;
 use serde::{Serialize, de::DeserializeOwned};
-use std::{ops::Deref, sync::Arc};
+use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
 /// The status records in one append.
 const BATCH: usize = 256;
+/// The wait after a failed append of descriptions.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The replayed status records, and their writer. It dereferences to one typed map for each kind of status record.
 pub struct StatusRecordStore {
@@ -22,7 +30,7 @@ pub struct StatusRecordStore {
     pub unfilled: UnfilledTables,
     /// What earlier releases have left.
     pub retired: RetiredRecords,
-    pub(super) unstored_descriptions: UnstoredDescriptions,
+    unstored_descriptions: UnstoredDescriptions,
 }
 
 impl Deref for StatusRecordStore {
@@ -127,6 +135,60 @@ impl StatusRecordStore {
     {
         if let Err(error) = self.store(status_records, name, value).await {
             tracing::debug!(name, %error, "a note for the other workers could not be stored, will retry");
+        }
+    }
+
+    /// What the target of `sink` has stored about a topic that the sink reads.
+    pub fn descriptions_of(&self, sink: &str, topic: &str) -> Option<Descriptions> {
+        let key = key(sink, topic);
+        self.unstored_descriptions.get(&key, || self.descriptions.get(&key))
+    }
+
+    /// By topic, what `find` returns for the stored descriptions of `sink`.
+    pub fn find_in_descriptions<T>(
+        &self,
+        sink: &str,
+        find: impl Fn(&Descriptions) -> Option<T>,
+    ) -> BTreeMap<String, T> {
+        self.descriptions.filter_map(|key, descriptions| {
+            let topic = topic_of(key, sink)?;
+            find(descriptions).map(|found| (topic.to_owned(), found))
+        })
+    }
+
+    /// Takes a sink's report. The writer skips one that changes nothing.
+    pub(crate) fn put_descriptions(&self, sink: &str, topic: &str, descriptions: Descriptions) {
+        let descriptions = Some(descriptions).filter(|descriptions| !descriptions.list.is_empty());
+        self.unstored_descriptions.put(key(sink, topic), descriptions);
+    }
+
+    /// Removes the descriptions of a deleted sink.
+    pub fn remove_descriptions(&self, sink: &str) {
+        // The writer stores a change before it forgets it, so this order misses no key.
+        let unstored = self.unstored_descriptions.keys();
+        let stored: Vec<_> = self.descriptions.filter_map(|key, _| Some(key.to_owned()));
+
+        for key in unstored.into_iter().chain(stored).filter(|key| topic_of(key, sink).is_some()) {
+            self.unstored_descriptions.put(key, None);
+        }
+    }
+
+    /// Writes the changes of descriptions until the future is dropped.
+    pub(crate) async fn run_descriptions_writer(self: Arc<Self>) {
+        loop {
+            let batch = self.unstored_descriptions.batch();
+            if batch.is_empty() {
+                self.unstored_descriptions.arrived().await;
+                continue;
+            }
+
+            match self.store_all(&self.descriptions, batch.clone()).await {
+                Ok(()) => self.unstored_descriptions.confirm(&batch),
+                Err(error) => {
+                    tracing::warn!(%error, "the descriptions of tables could not be stored, will retry");
+                    time::sleep(RETRY_DELAY).await;
+                }
+            }
         }
     }
 }
