@@ -9,6 +9,7 @@
 //! - [`table_changes`] detects the changes of tables that send no row events.
 //! - [`reader`] is the thread that runs the shell and the monitor.
 
+mod barrier_names;
 mod files;
 mod holdback;
 mod machine;

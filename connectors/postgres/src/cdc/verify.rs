@@ -1,6 +1,7 @@
 //! The source's side of a verification: barriers, and the captured rows as events. It uses neither the slot nor the task.
 
 use super::{
+    barrier_names::BarrierNames,
     machine::{Capture, Member, Planner, emit_repair, is_read_when_joining, lost_position, take_absence},
     server::{self, Database, Published},
     shell::wall_time,
@@ -37,7 +38,7 @@ use levada_table_sync::{
 use serde_json::Value as Json;
 use std::{
     borrow::Cow,
-    cell::{OnceCell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, mpsc},
     thread,
@@ -66,6 +67,8 @@ pub(crate) struct Verifier {
     known_members: RefCell<Option<Arc<BTreeSet<u32>>>>,
     /// Set at each barrier if the targets keep dropped partitions.
     partitions: Option<Partitions>,
+    /// Set at each barrier of a change log.
+    names: Option<BarrierNames>,
     options: ScanOptions,
     /// The commits that waited for a synchronous standby at the last barrier.
     held_commits: Vec<u32>,
@@ -104,6 +107,7 @@ impl Verifier {
             copies: RefCell::default(),
             known_members: RefCell::default(),
             partitions: None,
+            names: None,
             options: ScanOptions::default(),
             held_commits: Vec::new(),
             has_missed_commit: false,
@@ -124,9 +128,11 @@ impl Verifier {
         };
         let is_reading = position.in_snapshot() || position.progress.is_some() || position.incremental.is_some();
         let is_loading = position.loaded.as_ref().is_some_and(offset::Loaded::is_busy);
-        let is_unscanned = self.partitions.as_ref().is_some_and(|partitions| {
-            partitions.are_outdated_in(&offset::histories(&self.config.capture.topic_prefix, offsets))
-        });
+        let histories = || offset::histories(&self.config.capture.topic_prefix, offsets);
+        let has_dropped_partition =
+            self.partitions.as_ref().is_some_and(|partitions| partitions.are_outdated_in(&histories()));
+        let has_former_name = self.names.as_ref().is_some_and(|names| names.are_outdated_in(&histories()));
+        let is_unscanned = has_dropped_partition || has_former_name;
 
         if is_reading || is_loading || position.mirror.is_some_and(|mirror| mirror.is_loading) {
             Some("finish reading tables")
@@ -401,13 +407,22 @@ impl SourceCheck for Verifier {
             let database = open(&self.config, &self.options).await?;
             let end = database.end_of_log().await?;
 
-            if self.config.preset.archives_partitions {
+            let preset = &self.config.preset;
+            let follows_renames = preset.is_changes() && self.config.streams();
+            if preset.archives_partitions || follows_renames {
                 let publication = &self.config.streaming.publication_name;
-                let is_needed = |id: &TableId| self.options.needs_table(id);
+                let is_partial = Cell::new(false);
+                let is_needed = |id: &TableId| {
+                    let is_needed = self.options.needs_table(id);
+                    is_partial.set(is_partial.get() || !is_needed);
+                    is_needed
+                };
                 let tables =
                     catalog::identities(&database.sql, database.version, publication, false, is_needed).await?;
+                self.names = follows_renames.then(|| BarrierNames::new(&tables, is_partial.get()));
+
                 let present = tables.into_iter().flat_map(|table| table.files.into_keys()).collect();
-                self.partitions = Some(Partitions { present, dropped: OnceCell::new() });
+                self.partitions = preset.archives_partitions.then(|| Partitions { present, dropped: OnceCell::new() });
             }
 
             // This query also sends the request for a flush, which leaves only while the runtime runs.
