@@ -111,7 +111,7 @@ impl Cuts {
         }
 
         self.cutter.review(self.started.elapsed(), |record| {
-            shared.runtime.knowledge.review(&shared.id, &record.review_name(true))
+            shared.runtime.knowledge.review(&shared.id, &record.topic_key(true))
         });
     }
 

@@ -53,7 +53,7 @@ pub(crate) use offset_store::REDACTION_KEY;
 pub use position_form::{decode_position, encode_positions};
 pub use record::TargetState;
 pub use report_store::ReportStore;
-pub use served::{FailingTable, ServedMoments, ServedTable, StepStatus};
+pub use served::{FailingTable, ServedMoments, ServedName, ServedTable, StepStatus};
 pub use status_record_store::StatusRecordStore;
 pub(crate) use status_records::{ClaimState, NameClaim, Resend, RowClaim, WaitingTable};
 pub use status_records::{CutoverCheck, Remains, TaskRecord, TaskRequest, TaskRun, TopicClaim};

@@ -215,8 +215,8 @@ impl OffsetStore {
         }
         let known = replay.state.connectors.get(connector);
         let (mut records, mut former) = (Vec::with_capacity(offsets.len()), Vec::new());
+        self.tables.written(connector, offsets);
         for (partition, offset) in offsets {
-            self.tables.written(connector, partition, offset.as_ref());
             let key = record::offset_key(connector, partition);
             let forms = known.and_then(|known| known.get(&canonical(partition))).into_iter().flatten();
             let others = forms.filter(|form| form.key != key).map(|form| form.key.clone());

@@ -26,8 +26,11 @@ pub struct ServedTable {
     pub source: String,
     /// The table's topic.
     pub topic: String,
-    /// Its qualified name in the source.
+    /// Its qualified name in the source, unless [`ServedMoments::names`] has a newer one.
     pub table: String,
+    /// See [`ServedName::named_topic`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub named_topic: Option<String>,
     /// Its snapshots from this time on have all its rows, and nothing that its masks and its row filter hide. It is in
     /// milliseconds since the epoch.
     pub whole_ms: i64,
@@ -36,7 +39,29 @@ pub struct ServedTable {
     pub hiding_revision: Revision,
 }
 
+/// What a table was called at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServedName {
+    /// Its qualified name in the source.
+    pub table: String,
+    /// The topic that this name would have before transforms, if the table has kept another one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub named_topic: Option<String>,
+}
+
 impl ServedTable {
+    /// Its name.
+    pub fn name(&self) -> ServedName {
+        ServedName { table: self.table.clone(), named_topic: self.named_topic.clone() }
+    }
+
+    /// The same table under another name.
+    #[must_use]
+    pub fn named(self, ServedName { table, named_topic }: ServedName) -> Self {
+        Self { table, named_topic, ..self }
+    }
+
     /// Whether its snapshot of this time may have what a later mask or row filter hides (invariant 16).
     pub fn is_hidden_at(&self, time_ms: i64) -> bool {
         self.hiding_revision > 0 && time_ms < self.whole_ms
@@ -53,6 +78,9 @@ pub struct ServedMoments {
     pub source: String,
     /// The newest one.
     pub last: Moment,
+    /// The names at that moment which the [`ServedTable`]s may not have yet, by topic. So a name changes with its moment.
+    #[serde(skip_serializing_if = "is_default")]
+    pub names: BTreeMap<String, ServedName>,
     /// Their times, oldest first.
     pub times: Vec<ServedTime>,
     /// Oldest first. Each holds until the next.

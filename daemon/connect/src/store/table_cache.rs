@@ -4,7 +4,7 @@ use levada_connector_api::{SourceOffset, SourcePartition};
 use levada_table_sync::TableRecord;
 use parking_lot::Mutex;
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -41,26 +41,40 @@ impl State {
 pub struct TableCache(Mutex<State>);
 
 impl TableCache {
-    /// Notes an offset that is being written or removed.
-    pub(super) fn written(&self, connector: &str, partition: &SourcePartition, offset: Option<&SourceOffset>) {
-        let Some(key) = TableRecord::key(partition) else { return };
-        let record = offset.and_then(|offset| TableRecord::parse(partition, offset));
+    /// Notes the offsets that are being written or removed. A rename has two, and no reader sees only one of them.
+    pub(super) fn written(&self, connector: &str, offsets: &[(SourcePartition, Option<SourceOffset>)]) {
+        let parse = |(partition, offset): &(SourcePartition, Option<SourceOffset>)| {
+            let key = TableRecord::key(partition)?;
+            Some((key, offset.as_ref().and_then(|offset| TableRecord::parse(partition, offset))))
+        };
+        let changes: Vec<_> = offsets.iter().filter_map(parse).collect();
+        if changes.is_empty() {
+            return;
+        }
+
         let mut all = self.0.lock();
         let known = all.change(connector);
-        match record {
-            Some(record) => known.tables.insert(key, record),
-            None => known.tables.remove(&key),
-        };
+        for (key, record) in changes {
+            match record {
+                Some(record) => known.tables.insert(key, record),
+                None => known.tables.remove(&key),
+            };
+        }
     }
 
-    /// Adds the stored offsets of a connector. Those that were noted meanwhile are newer.
+    /// Adds the stored offsets of a connector. Those that were noted meanwhile are newer, also under another name.
     pub fn load(&self, connector: &str, stored: &[(SourcePartition, SourceOffset)]) {
         let records: Vec<_> = TableRecord::all(stored).collect();
         let mut all = self.0.lock();
         let known = all.change(connector);
         known.is_loaded = true;
+
+        let kept_key = |record: &TableRecord| Some((record.server.clone(), record.kept_key.clone()?));
+        let moved: BTreeSet<_> = known.tables.values().filter_map(kept_key).collect();
         for record in records {
-            known.tables.entry((record.server.clone(), record.table.clone())).or_insert(record);
+            if !moved.contains(&(record.server.clone(), record.topic_key(false))) {
+                known.tables.entry((record.server.clone(), record.table.clone())).or_insert(record);
+            }
         }
     }
 
@@ -100,25 +114,44 @@ mod tests {
     use super::*;
     use levada_table_sync::TABLE_KEY;
 
+    fn partition(table: &str) -> SourcePartition {
+        SourcePartition::from_iter([("server".to_owned(), "shop".into()), (TABLE_KEY.to_owned(), table.into())])
+    }
+
+    fn offset() -> SourceOffset {
+        SourceOffset::from_iter([("levada_topic".to_owned(), "shop.a".into())])
+    }
+
+    fn names(cache: &TableCache) -> Vec<String> {
+        cache.all("c").iter().map(|record| record.table.clone()).collect()
+    }
+
     #[test]
     fn readers_share_the_tables_until_one_changes() {
         let cache = TableCache::default();
-        let partition = |table: &str| {
-            SourcePartition::from_iter([("server".to_owned(), "shop".into()), (TABLE_KEY.to_owned(), table.into())])
-        };
-        let names = || cache.all("c").iter().map(|record| record.table.clone()).collect::<Vec<_>>();
-        let offset = SourceOffset::new();
 
-        cache.written("c", &partition("a"), Some(&offset));
+        cache.written("c", &[(partition("a"), Some(offset()))]);
         assert!(Arc::ptr_eq(&cache.all("c"), &cache.all("c")));
 
-        cache.load("c", &[(partition("b"), offset)]);
-        assert_eq!(names(), ["a", "b"]);
+        cache.load("c", &[(partition("b"), offset())]);
+        assert_eq!(names(&cache), ["a", "b"]);
 
-        cache.written("c", &partition("a"), None);
-        assert_eq!(names(), ["b"]);
+        cache.written("c", &[(partition("a"), None)]);
+        assert_eq!(names(&cache), ["b"]);
 
         cache.forget("c");
-        assert!(names().is_empty());
+        assert!(names(&cache).is_empty());
+    }
+
+    #[test]
+    fn an_earlier_read_does_not_bring_a_former_name_back() {
+        let cache = TableCache::default();
+        let mut moved = offset();
+        moved.insert("levada_topic_key".to_owned(), "a".into());
+
+        cache.written("c", &[(partition("a"), Some(SourceOffset::new())), (partition("b"), Some(moved))]);
+        cache.load("c", &[(partition("a"), offset())]);
+
+        assert_eq!(names(&cache), ["b"]);
     }
 }

@@ -1,5 +1,6 @@
 //! What the verifications of a sink have found, and how a run updates that. It has no keys or values of rows. Pure.
 
+use levada_table_sync::TableRecord;
 use levada_verify::{Difference, TableReport, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,6 +156,37 @@ impl LastVerification {
         })
     }
 
+    /// Gives the `renamed` tables of one source their present names. A change log's table has the name of its topic, and the
+    /// `foreign_topics` are those of other sources, whose tables may have the same names.
+    pub fn follow_renames<'a>(
+        &mut self,
+        renamed: impl Iterator<Item = &'a TableRecord>,
+        foreign_topics: &BTreeSet<String>,
+    ) {
+        let mut by_topic = BTreeMap::new();
+        let mut by_former_name = BTreeMap::new();
+        for record in renamed {
+            by_topic.insert(&record.topic, &record.table);
+            by_former_name.extend(record.former_names.iter().map(|former| (former, &record.table)));
+        }
+
+        for (name, table) in self.tables.iter_mut().filter(|(name, _)| !foreign_topics.contains(*name)) {
+            let of_topic = by_topic.get(name).filter(|_| table.sources.len() == 1);
+            for source in &mut table.sources {
+                if let Some(present) = of_topic.or(by_former_name.get(&*source)).copied() {
+                    *source = present.clone();
+                }
+            }
+        }
+
+        // These times do not say which source they are about.
+        for (former, present) in by_former_name.into_iter().filter(|_| foreign_topics.is_empty()) {
+            if let Some(at_ms) = self.equal_at_ms.remove(former) {
+                self.equal_at_ms.entry(present.clone()).or_insert(at_ms);
+            }
+        }
+    }
+
     /// Removes tables that no longer exist, or were replaced.
     pub fn forget(&mut self, tables: &[String]) {
         self.tables.retain(|name, _| !tables.contains(name));
@@ -247,5 +279,18 @@ mod tests {
         assert_eq!(last.tables["a"].rejected_repair, Some(RejectedRepair::TooManyDeletes(3)));
         assert_eq!(last.tables["b"].rejected_repair, Some(RejectedRepair::Other));
         assert_eq!(serde_json::to_value(last).unwrap(), stored);
+    }
+
+    #[test]
+    fn a_difference_follows_a_rename_in_its_own_source() {
+        let differing = || VerifiedTable { sources: vec!["a".to_owned()], ..VerifiedTable::default() };
+        let tables = ["other.a", "shop.a", "sql"].map(|name| (name.to_owned(), differing())).into();
+        let mut last = LastVerification { tables, ..LastVerification::default() };
+
+        let former_names = vec!["a".to_owned()];
+        let record = TableRecord { table: "b".into(), topic: "shop.a".into(), former_names, ..TableRecord::default() };
+        last.follow_renames([&record].into_iter(), &["other.a".to_owned()].into());
+
+        assert_eq!(last.tables.values().flat_map(|table| &table.sources).collect::<Vec<_>>(), ["a", "b", "b"]);
     }
 }

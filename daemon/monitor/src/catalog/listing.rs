@@ -5,7 +5,7 @@ use crate::{
     monitor::Monitor,
     pipeline::{Chain, Profile},
 };
-use levada_connect::store::ServedTable;
+use levada_connect::store::{ServedName, ServedTable};
 use levada_table_sync::target::warehouse::{Entry, Origin};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,8 +58,12 @@ impl Listing {
 }
 
 /// The origins of a sink's tables, each with its status record. Those of a CDC source with a preset count only once they
-/// have one.
-pub(super) fn origins(monitor: &Monitor, sink: &Profile) -> (Vec<Origin>, Vec<Option<ServedTable>>) {
+/// have one. `names` are those of the served moment.
+pub(super) fn origins(
+    monitor: &Monitor,
+    sink: &Profile,
+    names: &BTreeMap<String, ServedName>,
+) -> (Vec<Origin>, Vec<Option<ServedTable>>) {
     let view = monitor.view();
     let output = status_records::output(monitor, &sink.name);
     let captured =
@@ -79,9 +83,17 @@ pub(super) fn origins(monitor: &Monitor, sink: &Profile) -> (Vec<Origin>, Vec<Op
 
     let chain = Chain::of(sink);
     let route = |topic: &str| chain.route(topic).unwrap_or_else(|| topic.to_owned());
-    let origin = |topic: &str, captured| Origin { topic: route(topic), captured, named_topic: None };
-    let of_captured = captured
-        .into_values()
-        .map(|table| (origin(&table.topic, Some((table.source.clone(), table.table.clone()))), Some(table)));
-    of_captured.chain(others.iter().map(|topic| (origin(topic, None), None))).unzip()
+    let of_captured = |table: ServedTable| {
+        let name = names.get(&table.topic).cloned().unwrap_or_else(|| table.name());
+        let named_topic = name.named_topic.map(|topic| {
+            let source = monitor.profiles.get(&table.source);
+            route(&source.and_then(|source| Chain::of(&source).route(&topic)).unwrap_or(topic))
+        });
+
+        let captured = Some((table.source.clone(), name.table));
+        (Origin { topic: route(&table.topic), captured, named_topic }, Some(table))
+    };
+    let of_other = |topic: &String| (Origin { topic: route(topic), ..Origin::default() }, None);
+
+    captured.into_values().map(of_captured).chain(others.iter().map(of_other)).unzip()
 }

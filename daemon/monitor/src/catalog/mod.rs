@@ -39,4 +39,4 @@ pub use listing::Listing;
 pub use requests::Catalogs;
 pub use selection::Reading;
 pub use status_records::is_iceberg_sink;
-pub(crate) use status_records::{listed_tables, output, served_moments, whole_tables};
+pub(crate) use status_records::{listed_tables, output, served_moments, whole_topics};

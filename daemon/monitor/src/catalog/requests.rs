@@ -11,7 +11,7 @@ use super::{
 use crate::{monitor::Monitor, pipeline::Profile};
 use bytes::Bytes;
 use levada_bus::BoxFuture;
-use levada_connect::store::ServedMoments;
+use levada_connect::store::{ServedMoments, ServedName};
 use levada_connector_api::ConnectorError;
 use levada_env::{
     Clock, Instant, RealClock,
@@ -55,6 +55,7 @@ struct Opened {
 
 struct KnownListing {
     versions: [u64; 3],
+    names: BTreeMap<String, ServedName>,
     at: Instant,
     listing: Arc<Listing>,
 }
@@ -97,7 +98,10 @@ impl Catalogs {
 
     /// The tables of a sink.
     pub fn listing<'a>(&'a self, sink: &'a str) -> BoxFuture<'a, Result<Arc<Listing>>> {
-        Box::pin(async move { self.listing_of(&*self.opened(sink).await?).await })
+        Box::pin(async move {
+            let opened = self.opened(sink).await?;
+            self.listing_of(&opened, self.moments(sink).await.as_ref()).await
+        })
     }
 
     /// Fails with the reason if a table is not listed because it waits for a user. Readers would not show a 404's message.
@@ -117,11 +121,11 @@ impl Catalogs {
         Box::pin(async move {
             let label = format!("{namespace}.{name}");
             let opened = self.opened(sink).await?;
-            let listing = self.listing_of(&opened).await?;
+            let moments = self.moments(sink).await;
+            let listing = self.listing_of(&opened, moments.as_ref()).await?;
             let table = listing.get(namespace, name).cloned().ok_or_else(|| CatalogError::NoTable(label.clone()))?;
 
             let cannot_show = |reason: &str| format!("Table {label} cannot show this moment, because {reason}");
-            let moments = self.moments(sink).await;
             let selection = selection::select(moments.as_ref(), table.status_record.as_ref(), reading)
                 .map_err(|rejection| CatalogError::NoMoment(rejected(sink, &label, reading, rejection)))?;
             let selection = wanted.select(selection);
@@ -190,7 +194,7 @@ impl Catalogs {
         CatalogError::Unavailable(format!("The tables of sink {sink} cannot be read: {}", secrets::masked(&text)))
     }
 
-    async fn listing_of(&self, opened: &Opened) -> Result<Arc<Listing>> {
+    async fn listing_of(&self, opened: &Opened, moments: Option<&ServedMoments>) -> Result<Arc<Listing>> {
         let view = self.monitor.view();
         let sink = &opened.sink.name;
 
@@ -198,21 +202,24 @@ impl Catalogs {
         let has_preset = view.is_mirror(sink) || self.monitor.profiles.is_change_log(sink);
         let commits = if has_preset { 0 } else { self.commits(sink) };
         let versions = [view.status_records.served_tables.version(), view.topics_version(), commits];
+        let names = moments.map(|moments| moments.names.clone()).unwrap_or_default();
 
         let mut known = opened.listing.lock().await;
-        if let Some(known) = known.as_ref().filter(|it| it.versions == versions && it.at.elapsed() < cache::MAX_AGE) {
+        let is_current = |it: &&KnownListing| it.versions == versions && it.names == names;
+        if let Some(known) = known.as_ref().filter(|it| is_current(it) && it.at.elapsed() < cache::MAX_AGE) {
             return Ok(Arc::clone(&known.listing));
         }
 
         let monitor = Arc::clone(&self.monitor);
         let profile = Arc::clone(&opened.sink);
+        let own_names = names.clone();
         let list = move |warehouse: &dyn Warehouse| {
-            let (origins, status_records) = listing::origins(&monitor, &profile);
+            let (origins, status_records) = listing::origins(&monitor, &profile, &own_names);
             warehouse.tables(&origins).map(|entries| Listing::new(entries, status_records))
         };
 
         let listing = Arc::new(opened.call(list).await?.map_err(|error| self.failed(sink, &error))?);
-        *known = Some(KnownListing { versions, at: Instant::now(), listing: Arc::clone(&listing) });
+        *known = Some(KnownListing { versions, names, at: Instant::now(), listing: Arc::clone(&listing) });
         Ok(listing)
     }
 

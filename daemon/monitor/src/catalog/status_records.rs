@@ -26,15 +26,15 @@ pub(crate) fn listed_tables(monitor: &Monitor, source: &str, sink: &str) -> Vec<
     monitor.view().status_records.served_tables.matching(is_listed).into_values().collect()
 }
 
-/// The qualified names of those that it serves with all their columns.
-pub(crate) fn whole_tables(monitor: &Monitor, source: &str, sink: &str) -> BTreeSet<String> {
+/// The topics of those that it serves with all their columns.
+pub(crate) fn whole_topics(monitor: &Monitor, source: &str, sink: &str) -> BTreeSet<String> {
     let moments = served_moments(monitor, sink);
     let served_ms = moments.as_ref().map_or(0, |moments| moments.last.snapshot_time_ms);
 
     let is_whole = |table: &ServedTable| {
         select(moments.as_ref(), Some(table), Reading::Newest).is_ok_and(|it| !it.withheld.contains_key(&served_ms))
     };
-    listed_tables(monitor, source, sink).into_iter().filter(is_whole).map(|table| table.table).collect()
+    listed_tables(monitor, source, sink).into_iter().filter(is_whole).map(|table| table.topic).collect()
 }
 
 /// The moments at which a sink's tables are served. Without their source, nothing would ever replace them.

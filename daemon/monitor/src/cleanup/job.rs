@@ -303,7 +303,7 @@ impl<'a> Source<'a> {
         let has_ended = |record: &TableRecord| {
             is_of(&self.profile, record)
                 && !reported.contains(&record.table)
-                && rules::has_ended(record, &reviews.get(self.name, self.name, &record.review_name(false)))
+                && rules::has_ended(record, &reviews.get(self.name, self.name, &record.topic_key(false)))
         };
         rules::ended_topics(records, has_ended, self.unrecorded(records), self.router())
     }

@@ -17,7 +17,7 @@ pub(super) async fn remove_orphans(monitor: &Monitor, source: &str, cached: &[Ta
         return Ok(());
     }
 
-    // The cache takes the two offsets of a rename one after the other, and so may lack the table for a moment.
+    // The cache has only what this worker has loaded or written, and a removed review is lost.
     let stored: Vec<_> = TableRecord::all(&monitor.herder.offset_store.all(source).await?).collect();
     remove_reviewed(&mut orphans, &stored);
     remove_reviewed(&mut orphans, &monitor.herder.offset_store.tables.all(source));
@@ -26,14 +26,14 @@ pub(super) async fn remove_orphans(monitor: &Monitor, source: &str, cached: &[Ta
     if records.is_empty() { Ok(()) } else { status_records.write(records).await }
 }
 
-/// Earlier releases have stored a change log's reviews under the names of its tables.
+/// A source may have been a mirror before, or may become one.
 fn remove_reviewed(names: &mut BTreeSet<String>, records: &[TableRecord]) {
     for record in records {
         if names.is_empty() {
             return;
         }
 
-        names.remove(&record.review_name(true));
-        names.remove(&record.table);
+        names.remove(&record.topic_key(true));
+        names.remove(&record.topic_key(false));
     }
 }

@@ -327,7 +327,7 @@ async fn source_tables(monitor: &Monitor, sink: &Profile) -> Result<BTreeMap<Str
 /// Whether a change log's table may have rows that are not in its topic yet.
 fn awaits_read(record: &TableRecord, unread: &UnreadTables) -> bool {
     match unread {
-        UnreadTables::Named(tables) => tables.contains_key(&record.table),
+        UnreadTables::Named(_) => unread.read_of(record).is_some(),
         // Only the worker of a running source has its list. The offsets say whether the first read has found anything.
         UnreadTables::Unknown => !record.is_unwritten && !record.has_events,
     }

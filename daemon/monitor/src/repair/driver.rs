@@ -1,6 +1,6 @@
 //! Connects the reconciler with its facts and its executor.
 
-use super::{executor::Executor, facts::Sinks, host::RepairHost};
+use super::{executor::Executor, facts::Sinks, host::RepairHost, renames::RenamedTables};
 use levada_reconciler::Reconciler;
 use parking_lot::Mutex;
 
@@ -28,7 +28,11 @@ impl Driver {
 
         let mut sinks = None;
         for source in sources {
+            let renamed = RenamedTables::of(&self.host.offsets().tables.all(source));
+
+            renamed.follow_verdicts(&self.host, source).await;
             self.step_one(source, &mut sinks).await;
+            renamed.follow_dismissals(&self.host, source).await;
         }
     }
 

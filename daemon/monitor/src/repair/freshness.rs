@@ -4,6 +4,7 @@
 
 use super::{facts, host::RepairHost, periods::Recorder};
 use crate::monitor::{WorkerObservation, job::Job};
+use levada_connector_api::Diagnostic;
 use levada_env::{Clock, RealClock, time::Duration};
 use levada_reconciler::{CopyFreshness, Freshness, Sample, Samples};
 use levada_status::MAX_RECORDED_TABLES;
@@ -103,7 +104,11 @@ impl Sampler {
 
                 // A stored gap ends the table's evidence, unless a user has dismissed it.
                 for gap in lost_ends {
-                    if view.gaps(&sink).reported().iter().all(|stored| stored.id() != gap.id()) {
+                    // The stored one may have a former name of the table, and so another id.
+                    let is_same = |stored: &Diagnostic| {
+                        (&stored.kind, &stored.topic, &stored.occurrence) == (&gap.kind, &gap.topic, &gap.occurrence)
+                    };
+                    if !view.gaps(&sink).reported().iter().any(is_same) {
                         view.reports.put(&sink, &gap);
                     }
                 }

@@ -10,7 +10,7 @@ use levada_connector_api::Preset;
 use levada_reconciler::{Roster, TableFit, TopicState};
 use levada_status::time::{MomentError, SinkMoment};
 use levada_table_sync::consistency::{
-    Cut, Moment, NoMoment, Step,
+    Cut, Membership, Moment, NoMoment, Step,
     config::{self as consistency, SOURCE_KEY},
 };
 use parking_lot::Mutex;
@@ -83,6 +83,8 @@ pub(super) async fn find(host: &RepairHost, source: &str, sink: &str) -> Result<
 /// The captured tables at one moment.
 pub(super) struct Fits {
     pub tables: Vec<TableFit>,
+    /// The tables that the moment's cut lists, by topic.
+    pub in_cut: BTreeMap<String, Membership>,
     /// Whether the moment is also the source's present state, as in an idle database.
     pub is_present: bool,
 }
@@ -94,7 +96,7 @@ pub(super) async fn fits(host: &RepairHost, source: &str, sink: &str, reported: 
 
     // The source stores a new or changed table before the cut that follows it.
     let is_present = !roster.has_later_cut && tables.iter().all(|table| table.fit.is_servable());
-    Ok(Fits { tables, is_present })
+    Ok(Fits { tables, in_cut: cut.tables, is_present })
 }
 
 /// The tables as they stand now, with the moment that a sink of current tables has `reported` and its cut, or else with the

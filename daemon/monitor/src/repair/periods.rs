@@ -54,14 +54,14 @@ impl Recorder {
 
         let records = host.offsets().tables.all(source);
         let captured = records.iter().filter(|record| !record.is_gone && is_of(&profile, record));
-        let captured: BTreeMap<_, _> = captured.map(|record| (record.table.as_str(), record)).collect();
+        let captured: BTreeMap<_, _> = captured.map(|record| (record.topic_key(false), record)).collect();
 
         let skew = host.progress(source).map(|(_, progress)| ClockSkew::of(&progress)).unwrap_or_default();
         let chain = Chain::of(&profile);
 
         let mut all = host.monitor.copies.periods.lock();
         let periods = all.entry(source.to_owned()).or_insert_with(|| view.status_records.periods(source));
-        self.is_outdated |= periods.retain(|sink| view.contains(sink), |table| captured.contains_key(table));
+        self.is_outdated |= periods.retain(|sink| view.contains(sink), |key| captured.contains_key(key));
 
         for copies in copies.chunk_by(|one, other| one.sink == other.sink) {
             let sink = &copies[0].sink;
@@ -76,7 +76,7 @@ impl Recorder {
             let begins_record = !periods.knows(sink);
 
             for copy in copies {
-                let Some(record) = captured.get(copy.table.as_str()).copied() else { continue };
+                let Some(record) = captured.get(&copy.topic_key).copied() else { continue };
 
                 // Few sightings need the topic, and routing it may run regular expressions.
                 let topic = LazyCell::new(|| chain.route(&record.topic).unwrap_or_else(|| record.topic.clone()));

@@ -8,16 +8,17 @@
 use super::{
     host::RepairHost,
     moment::{self, Fits},
+    served_names,
     served_tables::{self, Lister, Proof, Shown},
     served_times::{Served, ServedTimes},
 };
 use crate::{
     catalog,
-    monitor::{WorkerObservation, demand_commit, gone_of, job::Job},
+    monitor::{WorkerObservation, demand_commit, gone_of, is_of, job::Job},
     pipeline::Chain,
 };
 use levada_bus::BusError;
-use levada_connect::store::{ServedMoments, ServedTable, TaskRequest};
+use levada_connect::store::{ServedMoments, ServedName, ServedTable, TaskRequest};
 use levada_env::{
     Clock, Instant, RealClock,
     time::{self, Duration},
@@ -27,7 +28,7 @@ use levada_status::{
     standing::Reason,
     time::{MomentError, SinkMoment},
 };
-use levada_table_sync::consistency::Moment;
+use levada_table_sync::{TableRecord, consistency::Moment};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -118,6 +119,8 @@ struct ListInputs {
     versions: [u64; 2],
     output: Option<String>,
     proof: Proof,
+    /// See [`ServedMoments::names`].
+    names: BTreeMap<String, ServedName>,
 }
 
 /// Runs the publisher in each pass.
@@ -173,10 +176,16 @@ impl Publisher {
 
         let pair = self.pair(source, sink);
         let pair = pair.lock().await;
-        let whole = catalog::whole_tables(&self.host.monitor, source, sink);
+        let whole_topics = catalog::whole_topics(&self.host.monitor, source, sink);
+        let records = self.host.offsets().tables.all(source);
+        let is_mirror = self.host.view().is_mirror(source);
+
+        let mut captured = self.with_topics(source, &records);
+        captured.retain(|(topic, _)| whole_topics.contains(topic));
+        let whole: BTreeSet<_> = captured.iter().map(|(_, record)| record.topic_key(is_mirror)).collect();
 
         for copy in copies.iter_mut().filter(|copy| copy.sink == sink) {
-            let served_ms = pair.times.of(&copy.table).filter(|_| whole.contains(&copy.table));
+            let served_ms = pair.times.of(&copy.topic_key).filter(|_| whole.contains(&copy.topic_key));
             copy.standing.complete_until_ms = copy.standing.complete_until_ms.min(served_ms);
         }
     }
@@ -264,7 +273,8 @@ impl Publisher {
         let is_listed = log_failure(self.list_tables(source, sink, copies, pair).await) == Some(true);
 
         if is_listed && let Some(served) = self.served(source, sink, pair) {
-            let times = copies.iter().filter_map(|copy| Some((copy.table.clone(), copy.standing.complete_until_ms?)));
+            let times =
+                copies.iter().filter_map(|copy| Some((copy.topic_key.clone(), copy.standing.complete_until_ms?)));
             pair.times.observe(times.collect(), served, RealClock.wall_ms());
         }
         is_listed
@@ -363,13 +373,14 @@ impl Publisher {
         sink: &str,
         mut served: ServedMoments,
         JudgedInputs { reported, version, .. }: &JudgedInputs,
-        Fits { tables: fits, is_present }: &Fits,
+        Fits { tables: fits, in_cut, is_present }: &Fits,
         pair: &mut Pair,
     ) -> Result<(), BusError> {
         let host = &self.host;
         let source = served.source.clone();
 
-        let listed = served_tables::services(&served, catalog::listed_tables(&host.monitor, &source, sink).iter());
+        let entries = catalog::listed_tables(&host.monitor, &source, sink);
+        let listed = served_tables::services(&served, entries.iter());
         let needs_user = host.monitor.copies.needs_user.read().get(&source).cloned().unwrap_or_default();
         let reads = host.progress(&source).map(|(_, progress)| progress.items).unwrap_or_default();
 
@@ -400,10 +411,22 @@ impl Publisher {
             served.push(reported.clone(), RealClock.wall_ms() + LEAD_MS);
         }
         served.judge(verdict);
+
+        let records = host.offsets().tables.all(&source);
+        served.names = served_names::at_cut(in_cut, self.with_topics(&source, &records).into_iter(), &entries);
         self.store(sink, Some(served)).await?;
 
         pair.shown = Some(Shown::new(reported.snapshot_time_ms, *version, fits, kept));
         Ok(())
+    }
+
+    /// The captured tables among a source's `records`, each with its topic after the source's transforms.
+    fn with_topics<'a>(&self, source: &str, records: &'a [TableRecord]) -> Vec<(String, &'a TableRecord)> {
+        let Some(profile) = self.host.monitor.profiles.get(source) else { return Vec::new() };
+        let chain = Chain::of(&profile);
+
+        let captured = records.iter().filter(|record| !record.is_gone && is_of(&profile, record));
+        captured.map(|record| (chain.route(&record.topic).unwrap_or_else(|| record.topic.clone()), record)).collect()
     }
 
     /// Has the topics of the tables that a source no longer captures.
@@ -447,15 +470,18 @@ impl Publisher {
             Prospect::RuledOut => Proof::of_standings(copies),
             Prospect::Unknown => return Ok(false),
         };
+        let served = catalog::served_moments(&host.monitor, sink).filter(|served| served.source == source);
+        let served_ms = served.as_ref().map(|served| served.last.snapshot_time_ms);
+        let names = served.map(|served| served.names).unwrap_or_default();
+
         let versions = [tables.version(source), status_records.served_tables.version()];
-        let inputs = ListInputs { versions, output: catalog::output(&host.monitor, sink), proof };
+        let inputs = ListInputs { versions, output: catalog::output(&host.monitor, sink), proof, names };
         if pair.listed.as_ref() == Some(&inputs) || copies.is_empty() {
             return Ok(!is_early);
         }
 
-        let served = catalog::served_moments(&host.monitor, sink).filter(|served| served.source == source);
-        let served_ms = served.map(|served| served.last.snapshot_time_ms);
-        let lister = Lister { proof: &inputs.proof, version: versions[0], served_ms, now_ms };
+        let is_mirror = host.view().is_mirror(source);
+        let lister = Lister { proof: &inputs.proof, is_mirror, version: versions[0], served_ms, now_ms };
         let chain = Chain::of(&profile);
 
         let mut obsolete = status_records.served_tables.matching(|table| table.sink == sink && table.source == source);
@@ -472,14 +498,18 @@ impl Publisher {
                 continue;
             }
 
+            // A table keeps its name until a moment has another one.
+            let kept_name = known.filter(|_| served_ms.is_some() || record.is_gone).map(ServedTable::name);
+            let served_name = inputs.names.get(&topic).cloned().or(kept_name);
+
             let fresh = ServedTable {
                 sink: sink.to_owned(),
                 output: inputs.output.clone(),
                 source: source.to_owned(),
                 topic,
-                table: record.table.clone(),
                 ..ServedTable::default()
             };
+            let fresh = fresh.named(served_name.unwrap_or_else(|| served_names::present(record)));
             if let Some(table) = lister.entry(record, fresh, known) {
                 obsolete.remove(&name);
                 changes.insert(name, Some(table));

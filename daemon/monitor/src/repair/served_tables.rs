@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What shows that a table has had all its rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Proof {
-    /// The sink has no moments. It has these tables, by their qualified names, each with whether it has been whole.
+    /// The sink has no moments. It has these tables, by their topic keys, each with whether it has been whole.
     Standings(BTreeMap<String, bool>),
     /// It has moments. `None` until this worker has judged the served one.
     Moment(Option<Shown>),
@@ -43,7 +43,7 @@ impl Proof {
         };
 
         let captured = copies.iter().filter(|copy| !has_ended(copy));
-        Self::Standings(captured.map(|copy| (copy.table.clone(), has_had_all_rows(&copy.standing))).collect())
+        Self::Standings(captured.map(|copy| (copy.topic_key.clone(), has_had_all_rows(&copy.standing))).collect())
     }
 }
 
@@ -56,6 +56,7 @@ fn has_had_all_rows(standing: &TableStanding) -> bool {
 /// What the entries of one sink follow from.
 pub(super) struct Lister<'a> {
     pub proof: &'a Proof,
+    pub is_mirror: bool,
     /// The present version of the source's tables.
     pub version: u64,
     /// The time of the served moment, if there is one.
@@ -72,7 +73,8 @@ impl Lister<'_> {
         known: Option<&ServedTable>,
     ) -> Option<ServedTable> {
         let found_ms = match self.proof {
-            Proof::Standings(tables) => tables.get(&record.table).filter(|_| !record.is_gone)?.then_some(self.now_ms),
+            Proof::Standings(_) if record.is_gone => return None,
+            Proof::Standings(tables) => tables.get(&record.topic_key(self.is_mirror))?.then_some(self.now_ms),
             Proof::Moment(_) if record.is_deselected() => return None,
             Proof::Moment(None) => None,
             // A dropped table stays for as long as the served moment has it. An outdated judgement may predate a mask.
@@ -190,7 +192,7 @@ mod tests {
         let tables = fits.map(|fits| (String::new(), fits)).into_iter().collect();
         let proof = Proof::Moment(Some(Shown { snapshot_ms: 50, version, tables }));
 
-        let lister = Lister { proof: &proof, version: 2, served_ms: Some(50), now_ms: 99 };
+        let lister = Lister { proof: &proof, is_mirror: false, version: 2, served_ms: Some(50), now_ms: 99 };
         lister.entry(record, ServedTable::default(), known).map(|table| table.whole_ms)
     }
 

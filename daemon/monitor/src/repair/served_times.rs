@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-/// By table, in milliseconds since the epoch.
+/// By topic key, in milliseconds since the epoch.
 pub(super) type Times = BTreeMap<String, i64>;
 
 /// Which of a sink's commits the catalog serves.
@@ -37,8 +37,8 @@ impl ServedTimes {
         self.waiting.get_or_insert((now_ms, times));
     }
 
-    pub(super) fn of(&self, table: &str) -> Option<i64> {
-        self.known.get(table).copied()
+    pub(super) fn of(&self, topic_key: &str) -> Option<i64> {
+        self.known.get(topic_key).copied()
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn of_log(facts: &TableFacts, log: &CopyFacts, unread: &UnreadTables)
     present([
         (Reason::Repair, log.is_refilling || facts.awaits_marker(log)),
         (Reason::Outdated, facts.needs_rows(log)),
-        (Reason::Snapshot, unread.get(&facts.record.table).is_some()),
+        (Reason::Snapshot, unread.read_of(&facts.record).is_some()),
     ])
 }
 
@@ -83,7 +83,7 @@ impl<'a> SinkEvidence<'a> {
     }
 
     /// Adds what speaks against the `rows` of such a table, and what has to happen then.
-    pub(crate) fn add_to(&self, rows: &mut Rows, table: &str, topics: &[String]) {
+    pub(crate) fn add_to(&self, rows: &mut Rows, table: &str, topic_key: &str, topics: &[String]) {
         let reports = || self.reports_of(table).filter(|report| !is_allowed_loss(&report.diagnostic));
         rows.reasons.extend(self.without_reports(topics));
         rows.reasons.extend(reports().filter_map(Reason::of_report));
@@ -97,7 +97,7 @@ impl<'a> SinkEvidence<'a> {
         // No repair follows a verification that a user has started.
         let differs = self.sink.gaps.differences.values().any(|differing| differing == table);
         let mut refills = self.pipeline.repairs.iter().flat_map(|repairs| &repairs.refills);
-        let is_left_to_user = differs && !refills.any(|refill| refill.tables.contains_key(table));
+        let is_left_to_user = differs && !refills.any(|refill| refill.tables.contains_key(topic_key));
 
         if self.pipeline.source.gap.is_some() {
             rows.wait = Wait::Source;

@@ -78,6 +78,9 @@ pub struct CopyFreshness {
     pub sink: String,
     /// The table's qualified name in the source.
     pub table: String,
+    /// See [`TableRecord::topic_key`]. Only the source's owner has it.
+    #[serde(skip)]
+    pub topic_key: String,
     /// Until when it is complete, and what speaks against it.
     #[serde(flatten)]
     pub standing: TableStanding,
@@ -126,6 +129,8 @@ impl CopyFreshness {
 pub struct CopySample {
     /// The table's qualified name.
     pub table: String,
+    /// See [`TableRecord::topic_key`].
+    pub(crate) topic_key: String,
     /// The topics that have its rows.
     pub topics: Vec<String>,
     followed_since: Option<u64>,
@@ -155,6 +160,7 @@ impl CopySample {
     pub(crate) fn of_mirror(facts: &TableFacts, sink: &CopyFacts, topics: Vec<String>) -> Self {
         Self {
             table: facts.record.table.clone(),
+            topic_key: facts.record.topic_key(true),
             topics,
             followed_since: facts.record.followed_since,
             was_complete: facts.record.was_complete,
@@ -170,11 +176,12 @@ impl CopySample {
     /// A table in one of its change logs, without its reasons. Nothing settles a change there, so it has no revisions.
     pub(crate) fn of_log(facts: &TableFacts, log: &CopyFacts, topics: Vec<String>, unread: &UnreadTables) -> Self {
         let is_incomplete = facts.is_incomplete(log);
-        let may_be_unread = unread.may_contain(&facts.record.table);
-        let read = unread.get(&facts.record.table);
+        let read = unread.read_of(&facts.record);
+        let may_be_unread = read.is_some() || *unread == UnreadTables::Unknown;
 
         Self {
             table: facts.record.table.clone(),
+            topic_key: facts.record.topic_key(false),
             topics,
             followed_since: (!is_incomplete && !may_be_unread).then_some(0),
             was_complete: is_incomplete,
@@ -190,7 +197,9 @@ impl CopySample {
 
     /// A selected table that the source does not capture. It never has a time.
     pub(crate) fn uncaptured(table: &str) -> Self {
-        Self { table: table.to_owned(), ..Self::default() }.with_reasons([Reason::NotCaptured, Reason::Stopped].into())
+        // A captured table may have kept this name as its key.
+        Self { table: table.to_owned(), topic_key: format!("uncaptured {table}"), ..Self::default() }
+            .with_reasons([Reason::NotCaptured, Reason::Stopped].into())
     }
 
     pub(crate) fn with_reasons(self, reasons: BTreeSet<Reason>) -> Self {
@@ -236,6 +245,8 @@ pub struct Sample {
 
 #[derive(Debug, Default)]
 struct TrackedCopy {
+    /// The last sample's `table`.
+    table: String,
     as_of: Option<i64>,
     /// Since when it has been waiting for evidence; `None` during its first read.
     waiting_since: Option<i64>,
@@ -261,6 +272,7 @@ pub struct Freshness {
     upstream_waits: bool,
     /// For each partition, the last committed offset and the probes.
     partitions: BTreeMap<TopicPartition, (i64, Probes<i64, i64>)>,
+    /// By topic key.
     copies: BTreeMap<String, TrackedCopy>,
     /// Since when the copies have been waiting that an earlier worker has reported. It applies to the first sample.
     inherited: BTreeMap<String, i64>,
@@ -284,7 +296,7 @@ impl Freshness {
     /// Whether the source has truncated a table's topic since the last sample. A short read fits between two samples, and
     /// the sink may have committed only its truncation.
     pub(crate) fn is_truncated(&self, seen: &CopySample) -> bool {
-        self.copies.get(&seen.table).is_some_and(|copy| copy.resyncs != seen.resyncs)
+        self.copies.get(&seen.topic_key).is_some_and(|copy| copy.resyncs != seen.resyncs)
     }
 
     /// Takes the refills that the sink's offsets name, by topic. They must be at least as new as the next positions.
@@ -308,7 +320,8 @@ impl Freshness {
         let mut known = std::mem::take(&mut self.copies);
         self.lost_ends.clear();
         for seen in &sample.copies {
-            let mut copy = known.remove(&seen.table).unwrap_or_default();
+            let mut copy = known.remove(&seen.topic_key).unwrap_or_default();
+            copy.table.clone_from(&seen.table);
             if let Some(at) = self.source_as_of {
                 copy.revisions.add(at, seen.revision);
             }
@@ -354,7 +367,7 @@ impl Freshness {
             } else {
                 Stage::Sink
             });
-            self.copies.insert(seen.table.clone(), copy);
+            self.copies.insert(seen.topic_key.clone(), copy);
         }
         self.inherited.retain(|_, _| self.copies.is_empty());
     }
@@ -376,7 +389,7 @@ impl Freshness {
         topics
     }
 
-    /// The state of each copy. Its reasons are those of the `present` sample, or else of the last one. A `limit_ms` of 0
+    /// The state of each copy, sorted by name. Its name and its reasons are those of the `present` sample, or else of the last one. A `limit_ms` of 0
     /// means no limit.
     pub fn report(
         &self,
@@ -387,12 +400,12 @@ impl Freshness {
         clock: &WallClock,
     ) -> Vec<CopyFreshness> {
         let present = present.into_iter().flat_map(|sample| &sample.copies);
-        let present: BTreeMap<_, _> = present.map(|copy| (&copy.table, &copy.reasons)).collect();
+        let present: BTreeMap<_, _> = present.map(|copy| (&copy.topic_key, copy)).collect();
 
         let age = |at: i64| now_ms.saturating_sub(at).max(0).unsigned_abs();
         let source = if self.upstream_waits { Stage::Upstream } else { Stage::Source };
 
-        let describe = |(table, copy): (&String, &TrackedCopy)| {
+        let describe = |(key, copy): (&String, &TrackedCopy)| {
             let age_ms = copy.waiting_since.map_or(0, age);
             let is_overdue = limit_ms > 0 && age_ms > limit_ms;
 
@@ -402,13 +415,25 @@ impl Freshness {
 
             // A change that nothing reports counts once its comparison is overdue.
             let cause = copy.cause.clone().filter(|_| waits_for == Some(Stage::Comparison));
-            let reasons = present.get(table).copied().unwrap_or(&copy.reasons).iter().copied();
+            let (table, reasons) =
+                present.get(key).map_or((&copy.table, &copy.reasons), |now| (&now.table, &now.reasons));
+            let reasons = reasons.iter().copied();
             let reasons = reasons.chain(cause.is_some().then_some(Reason::Changed));
 
             let standing = TableStanding::of(reasons, copy.as_of.map(|at| clock.time_at(at.min(now_ms))));
-            CopyFreshness { sink: sink.to_owned(), table: table.clone(), standing, age_ms, waits_for, cause }
+            CopyFreshness {
+                sink: sink.to_owned(),
+                table: table.clone(),
+                topic_key: key.clone(),
+                standing,
+                age_ms,
+                waits_for,
+                cause,
+            }
         };
-        self.copies.iter().map(describe).collect()
+        let mut copies: Vec<_> = self.copies.iter().map(describe).collect();
+        copies.sort_by(|one, other| one.table.cmp(&other.table));
+        copies
     }
 }
 
@@ -475,7 +500,13 @@ mod tests {
     fn idle(now: i64) -> (Sample, SinkPosition) {
         let table = "t".to_owned();
         let topics = vec!["t".to_owned()];
-        let copies = vec![CopySample { table, topics, followed_since: Some(0), ..CopySample::default() }];
+        let copies = vec![CopySample {
+            topic_key: table.clone(),
+            table,
+            topics,
+            followed_since: Some(0),
+            ..CopySample::default()
+        }];
         let partition = TopicPartition { topic: "t".into(), partition: 0 };
         (
             Sample { source_as_of_ms: Some(now), upstream_waits: false, copies },
@@ -574,7 +605,11 @@ mod tests {
             let (mut sample, _) = idle(900);
             (sample.copies[0].followed_since, sample.copies[0].was_complete) = (None, was_complete);
             freshness.observe(&sample, &[], true, if was_overdue { 900 } else { 0 });
-            sample.copies.push(CopySample { table: "u".to_owned(), ..idle(900).0.copies.remove(0) });
+            sample.copies.push(CopySample {
+                table: "u".to_owned(),
+                topic_key: "u".to_owned(),
+                ..idle(900).0.copies.remove(0)
+            });
             freshness.observe(&sample, &[], true, 900);
             let stages: Vec<_> = freshness
                 .report("s", None, LIMIT_MS, 900, &WallClock::new(0))

@@ -92,6 +92,7 @@ impl Freshness {
             self.floors = Floors::default();
             self.row_floors = Floors::default();
         }
+        follow_renames(pipeline, &mut sample);
         self.add_reasons(pipeline, sink, topics_with_records(sink), &mut sample);
 
         if pipeline.is_mirror() {
@@ -131,8 +132,9 @@ impl Freshness {
 
         let mut roster = Roster::new(pipeline.name(), sink, topics);
         for copy in sample.copies {
-            let floor = self.floors.of(&copy.table, copy.standing().doubt(), copy.last_change).map(Floor::end_offset);
-            let row_floor = self.row_floors.of(&copy.table, copy.rows.doubt(), copy.rows.revision).cloned();
+            let floor =
+                self.floors.of(&copy.topic_key, copy.standing().doubt(), copy.last_change).map(Floor::end_offset);
+            let row_floor = self.row_floors.of(&copy.topic_key, copy.rows.doubt(), copy.rows.revision).cloned();
             roster.add(&copy.table, &copy.topics, floor, copy.rows, row_floor);
         }
         for record in pipeline.current().filter(|record| record.has_successor) {
@@ -152,7 +154,7 @@ impl Freshness {
 
         for copy in &mut sample.copies {
             copy.reasons.extend(evidence.of(&copy.table, &copy.topics));
-            evidence.add_to(&mut copy.rows, &copy.table, &copy.topics);
+            evidence.add_to(&mut copy.rows, &copy.table, &copy.topic_key, &copy.topics);
 
             if self.is_truncated(copy) {
                 copy.add_refill(copy.is_read_in_step);
@@ -179,10 +181,21 @@ impl Freshness {
         };
 
         let complete = sample.copies.iter().filter(|copy| copy.standing().doubt().is_none());
-        self.floors.observe(complete.map(|copy| (&copy.table, level(copy, copy.last_change, 0))));
+        self.floors.observe(complete.map(|copy| (&copy.topic_key, level(copy, copy.last_change, 0))));
 
         let right = sample.copies.iter().filter(|copy| copy.rows.doubt().is_none());
-        self.row_floors.observe(right.map(|copy| (&copy.table, level(copy, copy.rows.revision, copy.rows.filled))));
+        self.row_floors.observe(right.map(|copy| (&copy.topic_key, level(copy, copy.rows.revision, copy.rows.filled))));
+    }
+}
+
+/// Gives the tables of an earlier sample the names under which the present reports concern them.
+fn follow_renames(pipeline: &Pipeline, sample: &mut Sample) {
+    let renamed = pipeline.renamed();
+
+    for copy in &mut sample.copies {
+        if let Some(record) = renamed.get(copy.topic_key.as_str()) {
+            copy.table.clone_from(&record.table);
+        }
     }
 }
 

@@ -40,7 +40,7 @@ impl Pipeline {
         }
 
         let records = self.records.iter().filter(|record| tables.contains(&record.table));
-        let reviews = records.map(|record| (self.review_name(record), Review::dismissed(record.revision))).collect();
+        let reviews = records.map(|record| (self.topic_key(record), Review::dismissed(record.revision))).collect();
         Ok(Dismissal { tables, reviews })
     }
 

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A source's tables before their copies in one sink are compared. A later change stays open, whatever the result.
 pub struct Baseline {
     is_mirror: bool,
-    /// Each table's name, the name of its reviews, and its revision.
+    /// Each table's name, its topic key, and its revision.
     tables: Vec<(String, String, Revision)>,
 }
 
@@ -29,7 +29,7 @@ impl Baseline {
         known: &BTreeMap<String, Review>,
     ) -> Self {
         let entry = |record: &TableRecord| {
-            let name = record.review_name(is_mirror);
+            let name = record.topic_key(is_mirror);
             let revision = known.get(&name).cloned().unwrap_or_default().baseline(record.revision);
             (record.table.clone(), name, revision)
         };
@@ -76,6 +76,8 @@ pub(crate) struct Comparison {
     sink: String,
     repairs: bool,
     baseline: Baseline,
+    /// The names under which it has requested the tables, by their topic keys.
+    names: BTreeMap<String, String>,
     is_cancelled: bool,
 }
 
@@ -89,6 +91,7 @@ impl Comparison {
         let no_reviews = BTreeMap::new();
         let known = sink.map_or(&no_reviews, |sink| &sink.connector.reviews);
         let baseline = Baseline::new(records.clone(), pipeline.is_mirror(), known);
+        let names = records.clone().map(|record| (pipeline.topic_key(record), record.table.clone())).collect();
 
         // Any other limit on deletes is a share of the rows that were compared (invariant 15).
         let mut unaffected = BTreeMap::new();
@@ -111,7 +114,15 @@ impl Comparison {
             unaffected,
             audit: None,
         }));
-        Self { ticket, sink: scope.sink.clone(), repairs: scope.repairs, baseline, is_cancelled: false }
+        Self { ticket, sink: scope.sink.clone(), repairs: scope.repairs, baseline, names, is_cancelled: false }
+    }
+
+    /// The names under which it has requested the tables that are renamed by now, with their present names.
+    pub(crate) fn renames(&self, pipeline: &Pipeline) -> BTreeMap<String, String> {
+        let rename = |(key, now): (&str, &TableRecord)| {
+            Some((self.names.get(key).filter(|name| **name != now.table)?.clone(), now.table.clone()))
+        };
+        pipeline.renamed().into_iter().filter_map(rename).collect()
     }
 
     pub(crate) fn cancel(&mut self, commands: &mut Vec<Command>) {
@@ -121,7 +132,7 @@ impl Comparison {
         }
     }
 
-    /// Stores and returns the outcome of each table, once the comparison has ended.
+    /// Stores and returns the outcome of each table that has kept its name, once the comparison has ended.
     pub(crate) fn finish(&self, turn: &mut Turn<'_>) -> Option<BTreeMap<String, Outcome>> {
         let compared = turn.responses.iter().find_map(|response| match response {
             Response::Compared(ticket, compared) if *ticket == self.ticket => Some(compared),
@@ -131,7 +142,11 @@ impl Comparison {
         let pipeline = turn.pipeline;
         let Some(sink) = pipeline.sink(&self.sink) else { return Some(compared.outcomes.clone()) };
 
-        let outcomes = self.outcomes(pipeline, sink, compared);
+        let mut outcomes = self.outcomes(pipeline, sink, compared);
+
+        // Under its former name, the run has found no table or another one. That must not count as a failed attempt.
+        let renames = self.renames(pipeline);
+        outcomes.retain(|table, _| !renames.contains_key(table));
         if !self.is_cancelled {
             turn.store_reviews(&self.sink, self.baseline.reviews(&outcomes, self.repairs, &sink.connector.reviews));
         }

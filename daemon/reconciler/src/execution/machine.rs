@@ -237,7 +237,8 @@ impl Reconciler {
         }
 
         let Some(Check { sink, repair }) = &running.batch.check else { return };
-        let tables = running.batch.tables();
+        let mut tables = running.batch.tables();
+        tables.extend(running.comparison.renames(pipeline).into_values());
 
         // A repair yields to a user who resynchronizes the source, or has to confirm one of its tables.
         let is_stopped = reports.iter().any(|report| report.needs_confirmation && tables.contains(&report.table));

@@ -268,7 +268,8 @@ fn awaits_request(pipeline: &Pipeline, record: &TableRecord) -> bool {
     })
 }
 
-/// The table with this name, or else the tables of this topic. A sink's reports know only the topic.
+/// The table with this name, or else the tables of this topic, or else the table that has had the name. A sink's reports
+/// know only the topic.
 fn named_tables(
     consumers: &Consumers<'_>,
     captured: &Captured<'_>,
@@ -281,7 +282,15 @@ fn named_tables(
     let pipeline = consumers.pipeline;
     let is_routed = consumers.routed_topics().iter().any(|topic| topic == wanted);
     let feeds = |record: &&TableRecord| record.topic == wanted || (is_routed && pipeline.is_routed(record));
-    let found: Vec<_> = captured.values().copied().filter(feeds).map(|record| record.table.clone()).collect();
+    let mut found: Vec<_> = captured.values().copied().filter(feeds).map(|record| record.table.clone()).collect();
+
+    // A stored report keeps the name that its table had then.
+    if found.is_empty() {
+        let mut renamed = captured.values().filter(|record| record.has_had_name(wanted));
+        if let (Some(only), None) = (renamed.next(), renamed.next()) {
+            found.push(only.table.clone());
+        }
+    }
 
     if found.is_empty() {
         let some: Vec<_> = captured.keys().take(NAMED_TABLES).copied().collect();

@@ -5,7 +5,7 @@
 
 use super::{
     command::{Command, ReceiptRead},
-    comparison::Comparison,
+    comparison::{Comparison, Scope},
     logs::{refilling, resumption},
     rejection::{Interruption, KEYLESS},
     request::{Plan, Repair, ResyncRequest},
@@ -118,6 +118,8 @@ impl Run {
 
     /// Returns the run unless it has ended. `reports` has the source's changed tables, which this step has published.
     pub(crate) fn step(mut self, turn: &mut Turn<'_>, reports: &[ChangedTable]) -> Option<Self> {
+        self.follow_renames(turn);
+
         let stage = std::mem::replace(&mut self.stage, Stage::Sent);
         let before = std::mem::discriminant(&stage);
 
@@ -140,6 +142,50 @@ impl Run {
             turn.is_outdated = true;
         }
         Some(self)
+    }
+
+    /// Gives its tables their present names.
+    fn follow_renames(&mut self, turn: &mut Turn<'_>) {
+        let pipeline = turn.pipeline;
+        let renamed = pipeline.renamed();
+
+        let mut renames = BTreeMap::new();
+        for record in self.records.iter_mut().chain(self.confirmed.iter_mut().flatten()) {
+            let now = renamed.get(pipeline.topic_key(record).as_str());
+            let Some(now) = now.filter(|now| now.table != record.table) else { continue };
+
+            renames.insert(std::mem::replace(&mut record.table, now.table.clone()), now.table.clone());
+            record.kept_key.clone_from(&now.kept_key);
+            record.former_names.clone_from(&now.former_names);
+        }
+        if renames.is_empty() {
+            return;
+        }
+
+        let present = |name: &String| renames.get(name).unwrap_or(name).clone();
+        let own_repair = match &mut self.stage {
+            Stage::Repairing(repair, _) | Stage::Repaired(repair, _) => Some(repair),
+            _ => None,
+        };
+        let repaired = self.repairs.iter_mut().chain(own_repair).flat_map(|repair| &mut repair.scope.tables);
+        let shown = self.report.tables.iter_mut().map(|table| &mut table.table);
+        for name in repaired.chain(shown).chain(&mut self.irreplaceable) {
+            *name = present(name);
+        }
+
+        self.unfinished = self.unfinished.iter().map(present).collect();
+        if let Some(Confirmation(limits)) = &mut self.confirmation {
+            *limits = limits.iter().map(|(name, limit)| (present(name), *limit)).collect();
+        }
+        if let Stage::Repaired(_, outcomes) = &mut self.stage {
+            *outcomes = std::mem::take(outcomes).into_iter().map(|(name, outcome)| (present(&name), outcome)).collect();
+        }
+
+        let signal = self.signal(turn);
+        if let Stage::Reading(read) = &mut self.stage {
+            read.signal = signal;
+        }
+        turn.commands.push(Command::ShowRun(self.report.clone()));
     }
 
     /// Ends it at once.
@@ -371,8 +417,14 @@ impl Run {
     }
 
     fn rows_sent(&mut self, turn: &mut Turn<'_>, Receipt { unread, causes, .. }: &Receipt) -> Stage {
-        let unread = &[&unread[..], &self.irreplaceable].concat();
-        let mut causes = causes.clone();
+        // The receipt may be older than a rename.
+        let present = |name: &String| {
+            let named = self.records.iter().find(|record| record.table == *name);
+            let record = named.or_else(|| self.records.iter().find(|record| record.has_had_name(name)));
+            record.map_or(name, |record| &record.table).clone()
+        };
+        let unread: &Vec<_> = &unread.iter().map(present).chain(self.irreplaceable.iter().cloned()).collect();
+        let mut causes: BTreeMap<_, _> = causes.iter().map(|(name, cause)| (present(name), cause.clone())).collect();
         causes.extend(self.irreplaceable.iter().map(|table| (table.clone(), KEYLESS.to_owned())));
 
         let reason = |table: &str| causes.get(table).map_or(UNREAD, String::as_str);
@@ -392,7 +444,9 @@ impl Run {
                 Some(Review::sent(record.revision))
             }
         });
-        refilling::sent(turn, &self.report.id, unread);
+        let unread_records = self.records.iter().filter(|record| unread.contains(&record.table));
+        let unread_keys: Vec<_> = unread_records.map(|record| turn.pipeline.topic_key(record)).collect();
+        refilling::sent(turn, &self.report.id, &unread_keys);
 
         self.unfinished.extend(unread.iter().cloned().chain(with_wrong_files));
         Stage::Sent
@@ -436,15 +490,20 @@ impl Run {
         Stage::Ending(None)
     }
 
-    fn follow_repair(&self, turn: &mut Turn<'_>, repair: Repair, mut comparison: Comparison) -> Stage {
+    fn follow_repair(&mut self, turn: &mut Turn<'_>, repair: Repair, mut comparison: Comparison) -> Stage {
         if self.is_cancelled {
             comparison.cancel(&mut turn.commands);
         }
 
-        match comparison.finish(turn) {
-            Some(outcomes) => Stage::Repaired(repair, outcomes),
-            None => Stage::Repairing(repair, comparison),
+        let Some(outcomes) = comparison.finish(turn) else { return Stage::Repairing(repair, comparison) };
+
+        // A table that was renamed meanwhile has no outcome, so its repair is repeated.
+        let tables: Vec<_> = comparison.renames(turn.pipeline).into_values().collect();
+        if !tables.is_empty() {
+            let scope = Scope { tables, sink: repair.scope.sink.clone(), ..repair.scope };
+            self.repairs.push_front(Repair { scope, is_direct: repair.is_direct });
         }
+        Stage::Repaired(repair, outcomes)
     }
 
     fn take_outcomes(

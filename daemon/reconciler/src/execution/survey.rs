@@ -90,7 +90,7 @@ impl Survey {
 
         for record in pipeline.current() {
             let concerns_sink = with_gap.contains(&record.topic)
-                || refilled.contains(&record.table)
+                || (!refilled.is_empty() && refilled.contains(&pipeline.topic_key(record)))
                 || record.awaits_repair_end
                 || (record.migrated.is_some() && !logs.is_empty())
                 || logs.iter().any(|log| log.rekeyed_at.contains_key(&record.topic));
@@ -125,7 +125,7 @@ impl Survey {
         if let Some(review) = settlement
             && consumers.are_known(record)
         {
-            self.settlements.push((pipeline.review_name(record), review));
+            self.settlements.push((pipeline.topic_key(record), review));
         }
     }
 

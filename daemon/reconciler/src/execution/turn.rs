@@ -34,7 +34,7 @@ impl Turn<'_> {
     /// Stores the source's own review of each table that gets one.
     pub(crate) fn review(&mut self, records: &[TableRecord], review_of: impl Fn(&TableRecord) -> Option<Review>) {
         let pipeline = self.pipeline;
-        let named = |record| Some((pipeline.review_name(record), review_of(record)?));
+        let named = |record| Some((pipeline.topic_key(record), review_of(record)?));
 
         self.store_reviews(pipeline.name(), records.iter().filter_map(named).collect());
     }

@@ -60,7 +60,7 @@ pub struct Connector {
     pub offsets_changed_ms: Option<i64>,
     /// The topics that it has used.
     pub topics: Arc<BTreeSet<String>>,
-    /// Its reviews of the source's tables, by [name](TableRecord::review_name).
+    /// Its reviews of the source's tables, by [topic key](TableRecord::topic_key).
     pub reviews: BTreeMap<String, Review>,
 }
 
@@ -296,13 +296,13 @@ impl Pipeline {
         self.sinks.iter().find(|sink| sink.name() == name)
     }
 
-    pub(crate) fn review_name(&self, record: &TableRecord) -> String {
-        record.review_name(self.is_mirror())
+    pub(crate) fn topic_key(&self, record: &TableRecord) -> String {
+        record.topic_key(self.is_mirror())
     }
 
     /// The source's review of a table.
     pub(crate) fn own_review(&self, record: &TableRecord) -> Review {
-        self.source.connector.review(&self.review_name(record))
+        self.source.connector.review(&self.topic_key(record))
     }
 
     /// The tables that belong to the source's current `topic.prefix`.
@@ -313,6 +313,11 @@ impl Pipeline {
     /// The tables that the source captures.
     pub(crate) fn captured(&self) -> impl Iterator<Item = &TableRecord> {
         self.current().filter(|record| !record.is_gone)
+    }
+
+    /// The captured tables of a change log whose topics may have had other names, by their topic keys.
+    pub(crate) fn renamed(&self) -> BTreeMap<&str, &TableRecord> {
+        self.captured().filter_map(|record| Some((record.kept_key.as_deref()?, record))).collect()
     }
 
     /// Whether the table's rows may go to other topics than its own.

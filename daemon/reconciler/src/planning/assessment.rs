@@ -140,6 +140,6 @@ impl TableFacts {
 
         let texts: Vec<_> = self.unsent().map(|change| change.text.as_str()).collect();
         let report = Diagnostic::note("").with_kind(kinds::TABLE_CHANGED).with_table(&self.record.table);
-        dismissals.contains(&report.with_occurrence(texts.join("; ")).id())
+        self.record.is_dismissed(&report.with_occurrence(texts.join("; ")), dismissals)
     }
 }

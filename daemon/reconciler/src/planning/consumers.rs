@@ -64,6 +64,11 @@ fn obstacles(sink: &Sink) -> BTreeMap<&str, Obstacle> {
     found
 }
 
+/// Whether two records with the same topic are about one table, which may have been renamed in between.
+fn is_same_history(one: &TableRecord, other: &TableRecord) -> bool {
+    one.table == other.table || one.topic_key(false) == other.topic_key(false)
+}
+
 /// Notes which groups belong to sinks that allow repairs, and drops the refills of deleted sinks.
 fn current_repairs(pipeline: &Pipeline) -> Option<LogRepairs> {
     let has_logs = pipeline.sinks.iter().any(Sink::is_change_log) || !pipeline.applications.is_empty();
@@ -198,12 +203,13 @@ impl<'a> Consumers<'a> {
     /// `None` if the sink keeps neither the table's rows nor its history.
     fn copy(&self, Consumer { sink, obstacles, .. }: &Consumer<'_>, record: &TableRecord) -> Option<CopyFacts> {
         let obstacle = obstacles.get(record.topic.as_str()).copied();
+        let key = self.pipeline.topic_key(record);
         let common = CopyFacts {
             name: sink.name().to_owned(),
             compares: sink.compares,
             is_writing: sink.connector.is_working && obstacle.is_none(),
             obstacle,
-            review: sink.connector.review(&self.pipeline.review_name(record)),
+            review: sink.connector.review(&key),
             ..CopyFacts::default()
         };
 
@@ -222,7 +228,7 @@ impl<'a> Consumers<'a> {
                     is_direct: self.pipeline.topics(record).iter().all(|topic| sink.subscription.contains(topic)),
                     has_gap: !gaps.is_empty(),
                     was_empty: gaps.iter().all(|id| sink.gaps.empty_starts.contains_key(*id)),
-                    is_refilling: self.refills(sink).any(|refill| refill.tables.contains_key(&record.table)),
+                    is_refilling: self.refills(sink).any(|refill| refill.tables.contains_key(&key)),
                     ..common
                 })
             }
@@ -357,13 +363,13 @@ impl<'a> Consumers<'a> {
         }
 
         let tables = self.tables_by_topic().get(record.topic.as_str())?;
-        let other = tables.iter().map(|other| &other.table).find(|other| **other != record.table)?;
-        Some(NeedsUser::SharedTopic(other.clone()))
+        let other = tables.iter().find(|other| !is_same_history(other, record))?;
+        Some(NeedsUser::SharedTopic(other.table.clone()))
     }
 
     /// The present state of a table, unless it is gone.
     pub(crate) fn latest(&self, record: &TableRecord) -> Option<&'a TableRecord> {
-        self.tables_by_topic().get(record.topic.as_str())?.iter().copied().find(|now| now.table == record.table)
+        self.tables_by_topic().get(record.topic.as_str())?.iter().copied().find(|now| is_same_history(now, record))
     }
 
     fn tables_by_topic(&self) -> &BTreeMap<&'a str, Vec<&'a TableRecord>> {

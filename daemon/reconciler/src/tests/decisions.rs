@@ -143,7 +143,7 @@ fn differing(change: Change) -> Pipeline {
     pipeline.records_mut()[0].changes[0].removes_rows = change.removes_rows;
     pipeline.records_mut()[0].has_key = true;
 
-    let name = pipeline.review_name(&pipeline.records[0]);
+    let name = pipeline.topic_key(&pipeline.records[0]);
     pipeline.sinks[0].connector.reviews.insert(name.clone(), Review { differed: 10, ..Review::default() });
     pipeline.sinks[1].connector.reviews.insert(name, Review::settled(10));
     pipeline
@@ -453,7 +453,7 @@ fn inherited_rows_wait_for_a_user_until_each_copy_is_found_equal() {
     pipeline.records_mut()[0].inherited_at = Some(5);
     assert_eq!(hazard_and_repair(&pipeline), (Some(NeedsUser::InheritedRows), false));
 
-    let name = pipeline.review_name(&pipeline.records[0]);
+    let name = pipeline.topic_key(&pipeline.records[0]);
     for sink in &mut pipeline.sinks {
         sink.connector.reviews.extend([(name.clone(), Review::settled(5))]);
     }
@@ -470,7 +470,7 @@ fn no_migration_explains_the_extra_rows_of_a_copy_until_its_doubt_is_resolved() 
         record.changes[0].log_repair = Some(LogRepair::Compare);
         record.changes[0] = record.changes[0].clone().sparse().removing_rows();
 
-        let name = pipeline.review_name(&pipeline.records[0]);
+        let name = pipeline.topic_key(&pipeline.records[0]);
         pipeline.source.connector.reviews.extend([(name, Review::settled(settled))]);
 
         let steps = planning::Consumers::of(&pipeline).facts(&pipeline.records[0]).assess().steps;
@@ -485,7 +485,7 @@ fn no_migration_explains_the_extra_rows_of_a_copy_until_its_doubt_is_resolved() 
 fn a_question_about_extra_rows_reaches_the_source_and_outlasts_a_migration() {
     for preset in [Preset::Mirror, Preset::Changes] {
         let mut pipeline = changed(preset, Certainty::Likely, ChangeSubject::Rewritten);
-        let name = pipeline.review_name(&pipeline.records[0]);
+        let name = pipeline.topic_key(&pipeline.records[0]);
         let outcome = Outcome { verdict: Verdict::Different, max_deletes: Some(100), ..Outcome::default() };
         for sink in &mut pipeline.sinks {
             sink.connector.reviews.extend([(name.clone(), Review::default().compared(10, &outcome, true, false))]);

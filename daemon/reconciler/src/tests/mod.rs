@@ -4,6 +4,7 @@ mod application;
 mod change_log;
 mod decisions;
 mod empty_tables;
+mod kept_topics;
 mod mirror;
 mod new_target;
 mod plain;

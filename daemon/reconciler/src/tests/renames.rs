@@ -42,7 +42,7 @@ fn facts(pipeline: &Pipeline) -> TableFacts {
 }
 
 fn review(pipeline: &mut Pipeline, review: Review) {
-    let name = pipeline.review_name(&pipeline.records[0]);
+    let name = pipeline.topic_key(&pipeline.records[0]);
     pipeline.sinks[0].connector.reviews.insert(name, review);
 }
 
@@ -92,7 +92,7 @@ fn an_announced_rename_is_nothing_to_logs_that_follow_it_and_to_other_groups() {
 fn only_the_copy_that_binds_by_name_is_repaired_even_after_a_later_settlement() {
     for role in [Role::ChangeLog, Role::Keyed] {
         let mut pipeline = announced();
-        let name = pipeline.review_name(&pipeline.records[0]);
+        let name = pipeline.topic_key(&pipeline.records[0]);
         pipeline.source.connector.reviews.insert(name, Review::settled(12));
         pipeline.sinks[0].follows_renames = false;
         pipeline.sinks[0].role = role;

@@ -65,10 +65,37 @@ pub struct SinkAudit {
     pub tables: BTreeMap<String, TableAudit>,
 }
 
+impl SinkAudit {
+    /// Whether it has just these `tables`, which are given as names with their topic keys.
+    pub fn has_tables(&self, tables: &BTreeMap<&str, String>) -> bool {
+        let own = self.tables.iter().map(|(name, audit)| (name.as_str(), audit.topic_key.as_ref().unwrap_or(name)));
+        own.eq(tables.iter().map(|(name, key)| (*name, key)))
+    }
+
+    /// Keeps the audits of just these `tables`. Each one follows its topic to the present name, or begins now.
+    pub fn set_tables(&mut self, tables: &BTreeMap<&str, String>, now_ms: i64) {
+        let by_key = |(name, audit): (String, TableAudit)| (audit.topic_key.clone().unwrap_or(name), audit);
+        let mut known: BTreeMap<_, _> = std::mem::take(&mut self.tables).into_iter().map(by_key).collect();
+        let followed: Vec<_> = tables.values().map(|key| known.remove(key)).collect();
+
+        for ((name, key), audit) in tables.iter().zip(followed) {
+            // Releases up to 0.6.0 store no key with the table of a mirror.
+            let audit = audit.or_else(|| known.remove(*name));
+            let audit = audit.unwrap_or_else(|| TableAudit { since_ms: now_ms, ..TableAudit::default() });
+
+            let topic_key = (key.as_str() != *name).then(|| key.clone());
+            self.tables.insert((*name).to_owned(), TableAudit { topic_key, ..audit });
+        }
+    }
+}
+
 /// The audit of one copy. All times are in milliseconds since the epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TableAudit {
+    /// The [topic key](levada_table_sync::TableRecord::topic_key) of its table, unless that is the table's name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic_key: Option<String>,
     /// When the audit has first seen it.
     pub since_ms: i64,
     /// When its last run began, and how that ended.
@@ -192,5 +219,28 @@ impl TableAudit {
             self.has_moved_files = false;
             self.has_failed_repair = false;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Stores the audits of `a` and `b` as 0.6.0 does, and returns since when each of the `tables` is audited at time 9.
+    fn since_ms(tables: &[(&str, &str)]) -> Vec<i64> {
+        let stored = r#"{"tables": {"a": {"since_ms": 1}, "b": {"since_ms": 2}}}"#;
+        let mut audit: SinkAudit = serde_json::from_str(stored).unwrap();
+        let tables = tables.iter().map(|(name, key)| (*name, (*key).to_owned())).collect();
+
+        audit.set_tables(&tables, 9);
+        assert!(audit.has_tables(&tables));
+        audit.tables.values().map(|table| table.since_ms).collect()
+    }
+
+    #[test]
+    fn an_audit_follows_its_topic() {
+        assert_eq!(since_ms(&[("a", "b"), ("b", "a")]), [2, 1], "exchanged names");
+        assert_eq!(since_ms(&[("a", "topic p.a_1"), ("c", "a")]), [9, 1], "a newcomer");
+        assert_eq!(since_ms(&[("a", "topic p.a"), ("b", "topic p.b")]), [1, 2], "a mirror");
     }
 }

@@ -28,7 +28,7 @@ pub struct Refill {
     pub run: String,
     /// The sink.
     pub sink: String,
-    /// The tables, by their qualified names.
+    /// The tables, by [topic key](levada_table_sync::TableRecord::topic_key).
     pub tables: BTreeMap<String, RefilledTable>,
     /// The gaps that the sink had before the rows were requested: each one's id and topic. A later gap stays open.
     pub gaps: BTreeMap<String, String>,
@@ -66,7 +66,7 @@ impl Refill {
         self.stage == RefillStage::Reading
     }
 
-    /// Notes that the source has sent all but the `unread` tables, whose gaps stay open.
+    /// Notes that the source has sent all but the tables with the `unread` keys, whose gaps stay open.
     pub fn sent(&mut self, unread: &[String]) {
         for table in unread.iter().filter_map(|name| self.tables.remove(name)) {
             self.gaps.retain(|_, topic| table.topic.as_ref().is_some_and(|own| own != topic));

@@ -112,7 +112,11 @@ impl TableIndex {
             return Some(Vec::new());
         }
         if !sources.is_empty() {
-            return Some(sources.iter().filter_map(|table| self.names().tables.get(table)).collect());
+            let named: Vec<_> = sources.iter().filter_map(|table| self.names().tables.get(table)).collect();
+
+            // The names may be older than a rename.
+            let of_topic = || self.names().by_topic.get(name).into_iter().flatten().collect();
+            return Some(if named.is_empty() { of_topic() } else { named });
         }
 
         // If the sink has another source, an unknown name is probably that one's.

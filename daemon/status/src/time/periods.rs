@@ -79,7 +79,7 @@ pub struct Sighting<'a> {
     pub lacks_file: bool,
     /// The ids of the sink's reports that its history continues without some of the table's changes.
     pub losses: &'a [String],
-    /// Whether the sink's record begins with this sighting. A table that appears later, as under a new name, has no past
+    /// Whether the sink's record begins with this sighting. A table that appears later, as in a new topic, has no past
     /// before its first period.
     pub begins_record: bool,
     /// A time of a period must be right by both clocks, so this shortens the periods.
@@ -264,7 +264,7 @@ fn overlaps(mut left: &[Period], mut right: &[Period]) -> Vec<Period> {
 pub struct CompletePeriods {
     /// Distinguishes it from the ones that were stored before it.
     pub generation: i64,
-    /// By sink and table.
+    /// By sink and [`TableRecord::topic_key`].
     sinks: BTreeMap<String, BTreeMap<String, TablePeriods>>,
 }
 
@@ -294,11 +294,12 @@ impl CompletePeriods {
     /// no longer describes the changes since it was stored.
     pub fn observe(&mut self, sink: &str, seen: &Sighting<'_>, topic: impl FnOnce() -> String, now_ms: i64) -> bool {
         let tables = self.sinks.entry(sink.to_owned()).or_default();
-        let is_new = !tables.contains_key(&seen.record.table);
+        let key = seen.record.topic_key(false);
+        let is_new = !tables.contains_key(&key);
 
         let has_unrecorded_past = seen.begins_record;
         let first = || TablePeriods { has_unrecorded_past, repairs: seen.repairs(), ..TablePeriods::default() };
-        let table = tables.entry(seen.record.table.clone()).or_insert_with(first);
+        let table = tables.entry(key).or_insert_with(first);
 
         let has_changed = table.observe(seen, now_ms) || is_new;
         if has_changed {
@@ -308,7 +309,7 @@ impl CompletePeriods {
         has_changed
     }
 
-    /// Forgets the sinks and the tables that no longer exist. Returns whether there were any.
+    /// Forgets the sinks, and the tables by their topic keys, that no longer exist. Returns whether there were any.
     pub fn retain(&mut self, has_sink: impl Fn(&str) -> bool, has_table: impl Fn(&str) -> bool) -> bool {
         let before = self.table_count();
 
@@ -547,5 +548,24 @@ mod tests {
 
         assert_eq!(table.periods.len(), MAX_PERIODS_OF_TABLE);
         assert_eq!([500, 1_999_000].map(|at| table.at(at)), [Ok(Proof::Recorded); 2]);
+    }
+
+    #[test]
+    fn a_period_of_an_earlier_release_continues_under_a_new_name() {
+        let stored = r#"{"sinks": {"lake": {"a": {"topic": "p.a", "periods": [[10, 20]], "is_open": true}}}}"#;
+        let mut all: CompletePeriods = serde_json::from_str(stored).unwrap();
+
+        let seen = Sighting {
+            record: &TableRecord { table: "b".into(), kept_key: Some("a".into()), ..TableRecord::default() },
+            standing: &TableStanding::of([], Some(30)),
+            has_lost_past: false,
+            lacks_file: false,
+            losses: &[],
+            begins_record: false,
+            skew: ClockSkew(0),
+        };
+        all.observe("lake", &seen, || "p.a".to_owned(), 31);
+
+        assert_eq!(all.of_sink("lake")["p.a"].periods, [(10, 30)]);
     }
 }

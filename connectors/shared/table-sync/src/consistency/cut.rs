@@ -109,6 +109,9 @@ impl Reason {
 pub struct Membership {
     /// Its qualified name in the source.
     pub table: String,
+    /// In a change log, the topic that this name would have, if the table has kept another one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub named_topic: Option<String>,
     /// `None` if it is in step.
     #[serde(skip_serializing_if = "is_default")]
     pub reason: Option<Reason>,
@@ -143,8 +146,8 @@ pub struct Cut {
     pub written_ms: i64,
     /// The end offset of each topic. A change log's cuts list only the topics that its source knows to be its own.
     pub offsets: BTreeMap<String, i64>,
-    /// The table of each topic that has one. A change log's cuts list only the tables that are out of step or have
-    /// exceptions, and those that have just rejoined.
+    /// The table of each topic that has one. A change log's cuts list only the tables that are out of step, have
+    /// exceptions or have been renamed, and those that have just rejoined.
     #[serde(skip_serializing_if = "is_default")]
     pub tables: BTreeMap<String, Membership>,
     /// The id of each topic, if it is known. An offset says nothing about a recreated topic.

@@ -66,19 +66,28 @@ impl Cutter {
     /// Makes a new cutter that of a change log, whose topics begin with `namespace`.
     pub fn of_change_log(mut self, namespace: String) -> Self {
         let mut log = LogTables::default();
-        for (table, (record, _)) in std::mem::take(&mut self.copies) {
-            log.note_topic(table, record.topic);
+        for (record, _) in std::mem::take(&mut self.copies).into_values() {
+            log.note_table(record);
         }
         Self { namespace, log: Some(log), ..self }
     }
 
     fn note_copy(&mut self, partition: &SourcePartition, offset: &SourceOffset) {
+        // A change log's history has left this name.
+        if offset.is_empty()
+            && let Some((log, (server, table))) = self.log.as_mut().zip(TableRecord::key(partition))
+            && server == self.prefix
+            && log.forget_name(&table)
+        {
+            self.review_at = Duration::ZERO;
+        }
+
         let Some(record) = TableRecord::parse(partition, offset).filter(|record| record.server == self.prefix) else {
             return;
         };
 
         if let Some(log) = &mut self.log {
-            if log.note_topic(record.table, record.topic) {
+            if log.note_table(record) {
                 self.review_at = Duration::ZERO;
             }
         } else {
@@ -175,7 +184,8 @@ impl Cutter {
         for (record, copy) in copies.into_iter().filter(|(_, copy)| copy.phase() != Phase::Vacated) {
             let reason = self.reason(record, copy, &own);
             if reason != Some(Reason::Detached) || !tables.contains_key(&record.topic) {
-                let table = Membership { table: record.table.clone(), reason, exceptions: copy.reselected_columns() };
+                let exceptions = copy.reselected_columns();
+                let table = Membership { table: record.table.clone(), named_topic: None, reason, exceptions };
                 tables.insert(record.topic.clone(), table);
             }
         }
@@ -199,9 +209,9 @@ impl Cutter {
         let changed = tables.iter().filter(|(topic, table)| self.tables.get(*topic) != Some(*table));
         self.delta.tables.extend(changed.map(|(topic, table)| (topic.clone(), table.clone())));
 
-        for (topic, Membership { table, .. }) in std::mem::replace(&mut self.tables, tables) {
+        for (topic, Membership { table, named_topic, .. }) in std::mem::replace(&mut self.tables, tables) {
             if !self.tables.contains_key(&topic) {
-                self.delta.tables.insert(topic, Membership { table, ..Membership::default() });
+                self.delta.tables.insert(topic, Membership { table, named_topic, ..Membership::default() });
             }
         }
         self.review_at = Duration::MAX;

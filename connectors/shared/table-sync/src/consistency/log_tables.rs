@@ -2,6 +2,7 @@
 //! at each boundary.
 
 use super::{Boundary, Cut, Membership, Reason};
+use crate::TableRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the cutter of a change log knows of its tables.
@@ -9,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct LogTables {
     /// The topic of each table that a scan has stored.
     topics: BTreeMap<String, String>,
+    /// The [`TableRecord::named_topic`] of each captured table whose topic has had another name. The catalog needs the names at each cut.
+    renamed: BTreeMap<String, Option<String>>,
     /// The columns that the source has read from the live table, by topic.
     reselected: BTreeMap<String, BTreeSet<String>>,
     /// The topics of those tables, and the others that the task has written. Any client may write a further one under the prefix.
@@ -18,10 +21,24 @@ pub(super) struct LogTables {
 }
 
 impl LogTables {
-    /// Returns whether the topic is new.
-    pub(super) fn note_topic(&mut self, table: String, topic: String) -> bool {
+    /// Returns whether the table's topic or name is new.
+    pub(super) fn note_table(&mut self, record: TableRecord) -> bool {
+        let TableRecord { table, topic, named_topic, kept_key, is_gone, .. } = record;
         self.note_own(&topic);
-        self.topics.insert(table, topic.clone()) != Some(topic)
+
+        let is_renamed = !is_gone && (kept_key.is_some() || named_topic.is_some());
+        let has_new_name = if is_renamed {
+            self.renamed.insert(table.clone(), named_topic.clone()) != Some(named_topic)
+        } else {
+            self.renamed.remove(&table).is_some()
+        };
+        self.topics.insert(table, topic.clone()) != Some(topic) || has_new_name
+    }
+
+    /// Notes that a name has no topic any more. Returns whether it has had one.
+    pub(super) fn forget_name(&mut self, table: &str) -> bool {
+        self.renamed.remove(table);
+        self.topics.remove(table).is_some()
     }
 
     pub(super) fn note_own(&mut self, topic: &str) {
@@ -51,7 +68,7 @@ impl LogTables {
         self.reselected.extend(reselected);
     }
 
-    /// The tables that are out of step or have exceptions, by topic. `namespace` begins the names of the topics.
+    /// The tables that are out of step, have exceptions or have been renamed, by topic. `namespace` begins the names of the topics.
     pub(super) fn listed(&self, boundary: &Boundary, namespace: &str) -> BTreeMap<String, Membership> {
         let mut tables = BTreeMap::new();
 
@@ -59,13 +76,21 @@ impl LogTables {
         for (table, reason) in resending.chain(&boundary.unsettled) {
             // A table's first rows can precede the scan that finds it.
             let topic = self.topics.get(table).cloned().unwrap_or_else(|| format!("{namespace}{table}"));
-            tables.insert(topic, Membership { table: table.clone(), reason: Some(*reason), exceptions: Vec::new() });
+            tables.insert(topic, Membership { table: table.clone(), reason: Some(*reason), ..Membership::default() });
         }
 
         for (table, topic) in self.topics.iter().filter(|(_, topic)| self.reselected.contains_key(*topic)) {
             let listed = tables.entry(topic.clone()).or_default();
             listed.table.clone_from(table);
             listed.exceptions = self.reselected[topic].iter().cloned().collect();
+        }
+
+        for (table, named_topic) in &self.renamed {
+            let Some(topic) = self.topics.get(table) else { continue };
+
+            let listed = tables.entry(topic.clone()).or_default();
+            listed.table.clone_from(table);
+            listed.named_topic.clone_from(named_topic);
         }
         tables
     }

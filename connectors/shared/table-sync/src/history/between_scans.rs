@@ -11,6 +11,7 @@ use crate::{
         Certainty::Likely, Change, ChangeSubject, LogRepair, forget_tables::ForgetTables,
         restore_suspicion::RestoreSuspicion,
     },
+    review::record::key_of_topic,
     table::{identity::Column, outline::Outline, type_rules::TypeKind},
 };
 use std::{
@@ -105,13 +106,13 @@ impl Histories {
             Move::Leave(name) => return self.leave_topic(&name),
             Move::Begin { name, topic } => (name, History { topic, ..History::default() }),
             Move::Rename { from, to } => {
-                let Some(mut history) = self.remove(&from) else { return };
+                let Some(mut history) = self.vacate(&from) else { return };
                 history.keep_previous();
                 history.names.rename(&from, &to, scan.time_ms);
                 (to, history)
             }
             Move::TakeOver { from, to } => {
-                let Some(mut history) = self.remove(&from) else { return };
+                let Some(mut history) = self.vacate(&from) else { return };
                 history.names.take_over(&to);
                 (to, history)
             }
@@ -128,6 +129,26 @@ impl Histories {
         self.tables.remove(name)
     }
 
+    /// Removes a history that goes on under another name. The worker's state stays with its topic.
+    fn vacate(&mut self, name: &str) -> Option<History> {
+        let mut history = self.remove(name)?;
+        history.kept_key.get_or_insert_with(|| name.to_owned());
+        Some(history)
+    }
+
+    /// Gives each new history a key of its own, if another one has kept its name as a key.
+    pub(super) fn separate_keys(&mut self) {
+        let kept: Vec<_> = self.tables.values().filter_map(|history| history.kept_key.clone()).collect();
+
+        for name in kept {
+            let Some(history) = self.tables.get_mut(&name) else { continue };
+            if history.kept_key.is_none() && !history.topic.is_empty() {
+                history.kept_key = Some(key_of_topic(&history.topic));
+                self.unstored.insert(name);
+            }
+        }
+    }
+
     fn insert(&mut self, name: String, history: History) {
         self.unstored.insert(name.clone());
         self.tables.insert(name, history);
@@ -135,7 +156,7 @@ impl Histories {
 
     /// Ends a history whose name goes on in another topic. It is kept under its topic, which no table has as its name.
     fn leave_topic(&mut self, name: &str) {
-        let Some(known) = self.remove(name) else { return };
+        let Some(known) = self.vacate(name) else { return };
         let mut history = known.ended();
 
         if !known.is_gone {

@@ -159,6 +159,7 @@ impl Histories {
     /// Must follow each change of the histories' names, topics and ids.
     pub(super) fn index(&mut self) {
         if self.announces {
+            self.separate_keys();
             self.routes = Arc::new(Routes::of(&self.tables));
             self.findings_version += 1;
         }

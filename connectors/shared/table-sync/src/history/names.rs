@@ -33,8 +33,13 @@ pub(super) struct FormerName {
 }
 
 impl Names {
+    /// All of them, the oldest first.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &str> {
+        self.former.iter().map(|former| former.name.as_str())
+    }
+
     /// The names whose next table takes the topic.
-    pub(super) fn freed(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn freed(&self) -> impl Iterator<Item = &str> {
         self.former.iter().filter(|former| former.freed_ms.is_some()).map(|former| former.name.as_str())
     }
 

@@ -52,6 +52,9 @@ pub struct History {
     /// The names that its table has left without leaving the topic. Those releases do not store it either.
     #[serde(rename = "table_names", skip_serializing_if = "is_default")]
     pub names: Names,
+    /// See [`TableRecord::topic_key`](crate::TableRecord::topic_key). `None` if that is its name, as in those releases.
+    #[serde(rename = "levada_topic_key", skip_serializing_if = "is_default")]
+    pub kept_key: Option<String>,
     /// Its recent changes without row events.
     #[serde(rename = "levada_changes", skip_serializing_if = "is_default")]
     pub changes: Vec<Change>,
@@ -187,6 +190,7 @@ impl History {
             topic: self.topic.clone(),
             named_topic: self.named_topic.clone(),
             names: self.names.clone(),
+            kept_key: self.kept_key.clone(),
             hides_since_ms: self.hides_since_ms,
             last_added: self.revision(),
             earlier_doubts: self.doubts(),

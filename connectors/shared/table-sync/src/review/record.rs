@@ -7,7 +7,7 @@ use crate::{
     source::{Phase, TableCopy},
     table::revision::Revision,
 };
-use levada_connector_api::{SourceOffset, SourcePartition};
+use levada_connector_api::{Diagnostic, SourceOffset, SourcePartition};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -24,6 +24,12 @@ pub struct TableRecord {
     pub is_gone: bool,
     /// The topic that its present name would have, if it has kept another one.
     pub named_topic: Option<String>,
+    /// Its [`Self::topic_key`], if its topic has had a table with another name, or its name has had another topic.
+    pub kept_key: Option<String>,
+    /// The qualified names that it has had in this topic. Other tables may have them now.
+    pub former_names: Vec<String>,
+    /// Those of them that no table with another topic can have yet.
+    pub freed_names: Vec<String>,
     /// The database's id of the table, also if that is gone. A gone table was renamed if a captured one has its id.
     pub id: Option<u64>,
     /// Whether its topic has yet to get an announcement or an end marker.
@@ -70,6 +76,11 @@ pub struct TableRecord {
     pub changes: Vec<Change>,
 }
 
+/// The [`TableRecord::topic_key`] that is spelled with the topic itself.
+pub(crate) fn key_of_topic(topic: &str) -> String {
+    format!("topic {topic}")
+}
+
 impl TableRecord {
     /// The server and the table that a source partition names.
     pub fn key(partition: &SourcePartition) -> Option<(String, String)> {
@@ -111,7 +122,10 @@ impl TableRecord {
         let earlier_doubts = history.earlier_doubts;
         let is_read_with_children = history.identity.as_ref().is_some_and(|table| table.has_inherited_rows());
         let id = history.identity.as_ref().map(|table| table.id).or(history.findings.former_id);
-        let History { topic, named_topic, is_gone, has_archive, inherited_at, changes, written, .. } = history;
+        let former_names = history.names.all().map(str::to_owned).collect();
+        let freed_names = history.names.freed().map(str::to_owned).collect();
+        let History { topic, named_topic, kept_key, is_gone, has_archive, inherited_at, changes, written, .. } =
+            history;
         let copy = TableCopy::from_offset(offset.clone());
         let was_complete = copy.was_complete();
         let has_deferred_change = copy.has_deferred_change;
@@ -123,6 +137,9 @@ impl TableRecord {
             topic,
             is_gone,
             named_topic,
+            kept_key,
+            former_names,
+            freed_names,
             id,
             is_announcement_due,
             can_be_forgotten,
@@ -153,9 +170,27 @@ impl TableRecord {
         stored.iter().filter_map(|(partition, offset)| Self::parse(partition, offset))
     }
 
-    /// The name of its reviews. Under the preset that is its topic, which a renamed table keeps together with its changes.
-    pub fn review_name(&self, is_mirror: bool) -> String {
-        if is_mirror { format!("topic {}", self.topic) } else { self.table.clone() }
+    /// The key of all that the worker keeps about its topic. No rename changes it, and a table that takes the topic inherits it.
+    ///
+    /// Outside a mirror it is spelled as the name under which the topic began. That is the key of releases up to 0.6.0, so their
+    /// state needs no conversion, and their workers share it during an upgrade. It is never a name to show.
+    pub fn topic_key(&self, is_mirror: bool) -> String {
+        if is_mirror { key_of_topic(&self.topic) } else { self.kept_key.as_ref().unwrap_or(&self.table).clone() }
+    }
+
+    /// Whether it has had this name in its topic, or has it now.
+    pub fn has_had_name(&self, name: &str) -> bool {
+        self.table == name || self.former_names.iter().any(|former| former == name)
+    }
+
+    /// The ids that a report about this table has had under its former names.
+    pub fn former_ids(&self, report: &Diagnostic) -> impl Iterator<Item = String> {
+        self.former_names.iter().map(move |name| report.clone().with_table(name).id())
+    }
+
+    /// Whether a report about this table is among the `dismissals`, under any of its names.
+    pub fn is_dismissed(&self, report: &Diagnostic, dismissals: &[String]) -> bool {
+        dismissals.contains(&report.id()) || self.former_ids(report).any(|id| dismissals.contains(&id))
     }
 
     /// Whether its topic has had announcements and no event, so that a sink misses no row if retention deletes its records.

@@ -1,5 +1,6 @@
 //! Evidence that a stage of a mirror or a change log has everything up to some time. Pure.
 
+use crate::TableRecord;
 use levada_connector_api::{Gauge, Progress};
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -110,6 +111,11 @@ impl UnreadTables {
             Self::Unknown => true,
             Self::Named(names) => names.contains_key(table),
         }
+    }
+
+    /// The read of a table that is known to be among them. The list may be older than its rename.
+    pub fn read_of(&self, record: &TableRecord) -> Option<Unread> {
+        std::iter::once(&record.table).chain(&record.freed_names).find_map(|name| self.get(name))
     }
 
     /// The read of a table that is known to be among them.

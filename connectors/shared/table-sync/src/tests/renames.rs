@@ -247,3 +247,28 @@ fn a_rename_that_an_earlier_release_has_stored_is_found_by_the_id() {
     assert_eq!(log.history("a").findings.former_id, Some(7));
     assert!(!log.offsets["a"].contains_key("renamed_to"));
 }
+
+#[test]
+fn a_topic_keeps_its_key_which_no_other_topic_gets() {
+    let keys = |log: &Log| -> Vec<String> {
+        let text = |(name, offset): (&String, &Map<String, Value>)| {
+            let record = TableRecord::parse(json!({"server": "p", "levada_table": name}).as_object()?, offset)?;
+            Some(format!("{name}: {}", record.topic_key(false)))
+        };
+        log.offsets.iter().filter_map(text).collect()
+    };
+
+    // These are the keys of 0.6.0.
+    let mut log = Log::with(&[("a", 1), ("b", 2)]);
+    assert_eq!(keys(&log), ["a: a", "b: b"]);
+
+    log.see(&[("x", 1), ("y", 2)]);
+    assert_eq!(keys(&log), ["x: a", "y: b"]);
+
+    log.time_ms += 2 * HOUR_MS;
+    log.see(&[("x", 1), ("y", 2)]);
+    log.see(&[("b", 1), ("y", 2), ("a", 3)]);
+
+    let newcomer = format!("a: topic {}", log.history("a").topic);
+    assert_eq!(keys(&log), [newcomer.as_str(), "b: a", "y: b"]);
+}

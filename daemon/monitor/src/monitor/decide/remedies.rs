@@ -182,6 +182,12 @@ fn resent_topics(monitor: &Monitor, source: &str, tables: &ResyncTables) -> Vec<
     let written = monitor.view().topics(source);
     let ResyncTables::One(table) = tables else { return written };
 
+    // After a rename, the usual topic of a name may be another table's. Only the source's owner knows that.
+    let records = monitor.herder.offset_store.tables.select(source, |record| record.table == *table);
+    if let Some(record) = records.into_iter().find(|record| written.contains(&record.topic)) {
+        return vec![record.topic];
+    }
+
     let prefix = monitor.profiles.cdc_prefix(source).unwrap_or_default();
     let delimiter = monitor.profiles.get(source).and_then(|profile| profile.declaration.topic_delimiter.clone());
     let usual = usual_topic(&prefix, delimiter.as_deref().unwrap_or("."), table);

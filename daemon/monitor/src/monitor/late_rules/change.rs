@@ -282,7 +282,8 @@ async fn sent_tables(monitor: &Monitor, source: &Profile) -> Vec<SentTable> {
 
     let mut tables = Vec::new();
     for (partition, offset) in offsets {
-        let Some((_, name)) = TableRecord::key(&partition) else { continue };
+        // A rename leaves an empty offset under the former name.
+        let Some((_, name)) = TableRecord::key(&partition).filter(|_| !offset.is_empty()) else { continue };
         let Ok(history) = History::deserialize(&offset) else { continue };
         let relatives = history.identity.as_ref().map(relatives_of).unwrap_or_default();
         let filter = history.identity.as_ref().and_then(|table| table.row_filter.as_ref());

@@ -58,7 +58,7 @@ impl Floor {
     }
 }
 
-/// The floors of one sink's tables, by their qualified names.
+/// The floors of one sink's tables, by their topic keys.
 #[derive(Debug, Default)]
 pub(crate) struct Floors(BTreeMap<String, Floor>);
 

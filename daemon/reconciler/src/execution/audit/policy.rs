@@ -68,7 +68,7 @@ impl<'a, 'p> DifferingCopy<'a, 'p> {
 
         let pipeline = self.consumers.pipeline;
         let own = pipeline.own_review(self.record);
-        let review = self.sink.connector.review(&pipeline.review_name(self.record));
+        let review = self.sink.connector.review(&pipeline.topic_key(self.record));
         let equal = self.audit.equal.map_or(0, |(_, revision)| revision);
 
         let corrected = own.settled.max(own.sent).max(review.settled).max(equal);

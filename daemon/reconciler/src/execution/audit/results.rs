@@ -137,7 +137,8 @@ fn report_lost_files(turn: &mut Turn<'_>, sink: &str, table: &str, topic: &str, 
             .with_topic(topic)
             .observed(file.clone());
 
-        if !own.dismissals.contains(&gap.id()) {
+        let record = turn.pipeline.captured().find(|record| record.topic == topic);
+        if record.is_some_and(|record| !record.is_dismissed(&gap, &own.dismissals)) {
             turn.commands.push(Command::AddGap { sink: sink.to_owned(), gap: Box::new(gap) });
         }
     } else if presence.lost_data_file.is_some() || presence.has_lost_metadata {

@@ -72,10 +72,10 @@ pub(super) fn current_audits(consumers: &Consumers<'_>) -> Audits {
     let pipeline = consumers.pipeline;
     let mut audits = pipeline.audits.clone();
 
-    let mut copies = BTreeMap::<&str, BTreeSet<&str>>::new();
+    let mut copies = BTreeMap::<&str, BTreeMap<&str, String>>::new();
     let all = pipeline.captured().flat_map(|record| consumers.sinks(record).map(move |sink| (record, sink)));
     for (record, sink) in all.filter(|(_, sink)| budget_of(pipeline, sink).is_some()).take(MAX_RECORDED_TABLES) {
-        copies.entry(sink.name()).or_default().insert(&record.table);
+        copies.entry(sink.name()).or_default().insert(&record.table, pipeline.topic_key(record));
     }
 
     // A sink that cannot be asked now keeps what it has.
@@ -86,15 +86,8 @@ pub(super) fn current_audits(consumers: &Consumers<'_>) -> Audits {
     }
 
     for (sink, tables) in &copies {
-        if audits.tables(sink).map(|(name, _)| name.as_str()).eq(tables.iter().copied()) {
-            continue;
-        }
-
-        let known = &mut audits.state_mut().sinks.entry((*sink).to_owned()).or_default().tables;
-        known.retain(|name, _| tables.contains(name.as_str()));
-        for table in tables {
-            let new = || TableAudit { since_ms: pipeline.wall_ms, ..TableAudit::default() };
-            known.entry((*table).to_owned()).or_insert_with(new);
+        if !audits.state().sinks.get(*sink).is_some_and(|known| known.has_tables(tables)) {
+            audits.state_mut().sinks.entry((*sink).to_owned()).or_default().set_tables(tables, pipeline.wall_ms);
         }
     }
 

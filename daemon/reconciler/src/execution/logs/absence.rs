@@ -143,14 +143,14 @@ fn report(turn: &mut Turn<'_>, sink: &Sink, record: &TableRecord, absence: Absen
         .observed(occurrence);
 
     // If the target has earlier rows after all, the task reports a gap of its own with the first row.
-    let unmarked_id = gap.id();
+    let is_unmarked_dismissed = record.is_dismissed(&gap, &sink.dismissals);
     let gap = match absence {
         Absence::Expired(offset) if !sink.has_accepted_target => with_empty_start(gap, offset),
         _ => gap,
     };
 
     // The dismissals of earlier releases are those of unmarked gaps.
-    if sink.dismissals.contains(&gap.id()) || sink.dismissals.contains(&unmarked_id) {
+    if is_unmarked_dismissed || record.is_dismissed(&gap, &sink.dismissals) {
         return;
     }
 

@@ -39,12 +39,12 @@ fn followed_logs(consumers: &Consumers<'_>, record: &TableRecord) -> impl Iterat
 
 /// Notes that the markers of the `repaired` tables are due. Any other one has been written, or has to wait for a later change.
 pub(crate) fn follow(turn: &mut Turn<'_>, repaired: &[&TableRecord]) {
-    let due: BTreeSet<_> = repaired.iter().map(|record| &record.table).collect();
+    let due: BTreeSet<_> = repaired.iter().map(|record| turn.pipeline.topic_key(record)).collect();
     let refills = &mut turn.repairs.refills;
 
     let earlier: Vec<_> = refills.extract_if(.., |refill| is_unwritten(refill)).collect();
     for mut refill in earlier {
-        refill.tables.retain(|table, _| !due.contains(table));
+        refill.tables.retain(|key, _| !due.contains(key));
         if !refill.tables.is_empty() {
             refills.push(Refill { run: format!("{RUN}-{:016x}", turn.tickets.draw().0), ..refill });
         }
@@ -57,7 +57,7 @@ pub(crate) fn follow(turn: &mut Turn<'_>, repaired: &[&TableRecord]) {
     let mut by_sink = BTreeMap::<String, BTreeMap<_, _>>::new();
     for (log, record) in copies.take(room) {
         let table = RefilledTable { topic: turn.pipeline.own_topic(record), revision: record.revision };
-        by_sink.entry(log).or_default().insert(record.table.clone(), table);
+        by_sink.entry(log).or_default().insert(turn.pipeline.topic_key(record), table);
     }
 
     for (sink, tables) in by_sink {

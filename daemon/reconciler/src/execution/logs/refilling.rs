@@ -7,6 +7,7 @@ use crate::{
         command::{Command, ReceiptRead},
         turn::{ReceiptPoll, Turn},
     },
+    pipeline::Pipeline,
     planning::{Consumers, application},
 };
 use levada_status::{
@@ -39,7 +40,7 @@ pub(crate) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], tru
         };
         for sink in consumers.logs(record).filter(|sink| !is_spared(sink.name())) {
             let table = RefilledTable { topic: topic.clone(), revision: record.revision };
-            by_sink.entry(sink.name()).or_default().insert(record.table.clone(), table);
+            by_sink.entry(sink.name()).or_default().insert(pipeline.topic_key(record), table);
         }
     }
 
@@ -51,18 +52,21 @@ pub(crate) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], tru
         let Some(tables) = by_sink.remove(sink.name()) else { continue };
 
         let mut topics: BTreeSet<_> = tables.values().filter_map(|table| table.topic.clone()).collect();
-        if !routed.is_empty() && routed.iter().all(|record| tables.contains_key(&record.table)) {
+        if !routed.is_empty() && routed.iter().all(|record| tables.contains_key(&pipeline.topic_key(record))) {
             topics.extend(consumers.routed_topics());
         }
 
         let mut gaps = sink.gaps.refillable.clone();
-        for (id, table) in &sink.gaps.differences {
-            gaps.extend(tables.get(table).and_then(|table| Some((id.clone(), table.topic.clone()?))));
+        for (id, name) in &sink.gaps.differences {
+            let record = records.iter().find(|record| record.table == *name);
+            let topic = record.and_then(|record| tables.get(&pipeline.topic_key(record))?.topic.clone());
+            gaps.extend(topic.map(|topic| (id.clone(), topic)));
         }
         gaps.retain(|id, topic| (truncates || sink.gaps.empty_starts.contains_key(id)) && topics.contains(topic));
 
         let is_read = |record: &&TableRecord| consumers.logs(record).any(|log| log.name() == sink.name());
-        let is_whole = truncates && pipeline.captured().filter(is_read).all(|one| tables.contains_key(&one.table));
+        let is_whole =
+            truncates && pipeline.captured().filter(is_read).all(|one| tables.contains_key(&pipeline.topic_key(one)));
         let rewritten = sink.gaps.rewritable.iter().filter(|(_, source)| is_whole && *source == pipeline.name());
         let notes = rewritten.map(|(id, _)| id.clone()).collect();
 
@@ -92,7 +96,7 @@ pub(crate) fn of_applications(consumers: &Consumers<'_>, run: &str, records: &[T
             refills.push(Refill {
                 run: run.to_owned(),
                 sink: application::refill_name(application),
-                tables: BTreeMap::from([(record.table.clone(), table)]),
+                tables: BTreeMap::from([(consumers.pipeline.topic_key(record), table)]),
                 gaps: BTreeMap::from([(id.clone(), topic.clone())]),
                 notes: Vec::new(),
                 stage: RefillStage::Reading,
@@ -102,11 +106,17 @@ pub(crate) fn of_applications(consumers: &Consumers<'_>, run: &str, records: &[T
     refills
 }
 
-/// Notes that the source has sent the rows of a run, except those of the `unread` tables.
+/// Notes that the source has sent the rows of a run, except those of the tables with the `unread` topic keys.
 pub(crate) fn sent(turn: &mut Turn<'_>, run: &str, unread: &[String]) {
     for refill in turn.repairs.refills.iter_mut().filter(|refill| refill.run == run) {
         refill.sent(unread);
     }
+}
+
+/// The topic keys of the tables that a receipt may mean, whose `names` may be older than a rename. In doubt, a table is unread.
+fn unread_keys(pipeline: &Pipeline, names: &[String]) -> Vec<String> {
+    let meant = pipeline.current().filter(|record| names.iter().any(|name| record.has_had_name(name)));
+    meant.map(|record| pipeline.topic_key(record)).chain(names.iter().cloned()).collect()
 }
 
 /// What a worker knows about a source's refills, beyond what is stored.
@@ -138,12 +148,13 @@ impl Refilling {
 
         if receipt.done {
             let tables = turn.repairs.refills.iter().filter(|refill| refill.is_reading()).flat_map(|one| &one.tables);
-            let read = tables.filter(|(name, _)| !receipt.unread.contains(name));
-            let reviews = read.map(|(name, table)| (name.clone(), Review::sent(table.revision))).collect();
+            let unread = unread_keys(pipeline, &receipt.unread);
+            let read = tables.filter(|(key, _)| !unread.contains(key));
+            let reviews = read.map(|(key, table)| (key.clone(), Review::sent(table.revision))).collect();
 
             turn.store_reviews(pipeline.name(), reviews);
             for refill in turn.repairs.refills.iter_mut().filter(|refill| refill.is_reading()) {
-                refill.sent(&receipt.unread);
+                refill.sent(&unread);
             }
         }
         true

@@ -149,7 +149,7 @@ impl Positions {
                 topics.map(|topic| text(topic)).collect::<Vec<_>>().join(", ")
             ));
         }
-        let row = |(topic, Membership { table, reason, exceptions }): (&String, &Membership)| {
+        let row = |(topic, Membership { table, reason, exceptions, .. }): (&String, &Membership)| {
             let remarks = [reason.map(Reason::name).unwrap_or_default(), exceptions.join(", ")];
             let remarks = remarks.map(|remark| if remark.is_empty() { "NULL".to_owned() } else { text(&remark) });
             format!("({connector}, {}, {}, {}, {})", text(topic), text(table), reason.is_none(), remarks.join(", "))

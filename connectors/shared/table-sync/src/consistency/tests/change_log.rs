@@ -218,3 +218,22 @@ fn a_full_cut_follows_the_recreation_of_their_own_topic() {
         assert_eq!(log.second(&["s.1"], &boundary).unwrap().is_full, is_full, "{end_offset}");
     }
 }
+
+#[test]
+fn each_cut_from_a_rename_on_has_the_new_name() {
+    let store = |log: &mut Log, table: &str, offset: serde_json::Value| {
+        let partition = json!({ "server": "s", TABLE_KEY: table }).as_object().unwrap().clone();
+        log.cutter.checkpoint(&Checkpoint::new(0, partition.into(), offset.as_object().unwrap().clone()));
+    };
+    let mut log = Log::new(0);
+    assert!(log.second(&["s.x"], &Boundary::default()).unwrap().tables.is_empty());
+
+    store(&mut log, "a", json!({}));
+    store(&mut log, "b", json!({ "levada_topic": "s.x", "named_topic": "s.b", "levada_topic_key": "a" }));
+    let renamed = Membership { table: "b".into(), named_topic: Some("s.b".into()), ..Membership::default() };
+    assert_eq!(log.second(&[], &Boundary::default()).unwrap().tables["s.x"], renamed);
+
+    // The read of a newcomer says nothing about the renamed table.
+    log.cutter.cut_lost();
+    assert_eq!(log.second(&[], &reading("a")).unwrap().tables["s.x"], renamed);
+}
