@@ -182,6 +182,9 @@ def check_the_topic_of_a_renamed_table(shop: Shop) -> None:
     shop.database.sql("ALTER TABLE copy.empty RENAME TO vacant" if shop.is_postgres else "RENAME TABLE copy.empty TO copy.vacant")
     levada.wait_for(shown, 150, shop.why)
 
+    catalog = RestCatalog("test", uri=f"{shop.node.rest_url}/iceberg", warehouse="current")
+    eventually(lambda: {name for _, name in catalog.list_tables("copy")} & {"empty", "vacant"}, {"vacant"}, shop.rest)
+
     rejected = shop.rest.create("late", CURRENT | {"iceberg.catalog.warehouse": "late", "topics.regex": "shop[.]copy[.]vacant"})
     assert rejected.status == 400, rejected
     assert "have the topic shop.copy.empty" in rejected.text
