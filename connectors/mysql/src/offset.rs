@@ -37,6 +37,8 @@ pub(crate) struct WholeReads {
     pub tables: VecDeque<TableRequest>,
     /// All captured tables from this name on wait too. So the offset stays small with any number of tables.
     pub rest_from: Option<String>,
+    /// The exceptions to that: names that tables have taken after their turn has come.
+    pub passed: BTreeSet<String>,
     /// The tables that `snapshot.new.tables=reload` has requested, unlike those of a user's blocking snapshot.
     pub resynced: BTreeSet<String>,
     /// The tables whose rows follow a truncation event.
@@ -63,6 +65,27 @@ impl WholeReads {
         Self { rest_from: Some(String::new()), omits_rows, ..Self::default() }
     }
 
+    /// Whether a table waits because of `rest_from`.
+    pub(crate) fn has_in_rest(&self, table: &str) -> bool {
+        self.rest_from.as_deref().is_some_and(|from| table >= from) && !self.passed.contains(table)
+    }
+
+    /// Follows a rename, so that the table is read exactly once.
+    fn rename_table(&mut self, from: &str, to: &str) {
+        rename_requests(self.tables.iter_mut(), from, to);
+        for names in [&mut self.resynced, &mut self.truncated] {
+            if names.remove(from) {
+                names.insert(to.to_owned());
+            }
+        }
+
+        match (self.has_in_rest(from), self.has_in_rest(to)) {
+            (true, false) => self.tables.push_back(TableRequest { table: to.to_owned(), filter: None }),
+            (false, true) => _ = self.passed.insert(to.to_owned()),
+            _ => {}
+        }
+    }
+
     /// Removes the first table.
     pub(crate) fn finish_table(&mut self) {
         let finished = self.tables.pop_front().map(|request| request.table);
@@ -76,17 +99,23 @@ impl WholeReads {
 
     fn to_json(&self) -> Value {
         let tables: Vec<_> = self.tables.iter().map(TableRequest::to_json).collect();
-        json!({
+        let mut stored = json!({
             "tables": tables, "rest_from": self.rest_from, "omits_rows": self.omits_rows, "announced": self.is_announced,
             "keyless_rows": self.has_keyless_rows, "last": self.last, "key": self.key, "done": self.done,
             "truncated": self.truncated, "truncates_all": self.truncates_all, "reloaded": self.resynced,
-        })
+        });
+
+        if !self.passed.is_empty() {
+            stored["passed"] = json!(self.passed);
+        }
+        stored
     }
 
     fn from_json(value: &Value) -> Option<Self> {
         Some(Self {
             tables: value.get("tables")?.as_array()?.iter().map(TableRequest::from_json).collect::<Option<_>>()?,
             rest_from: value.get("rest_from").and_then(Value::as_str).map(str::to_owned),
+            passed: value.get("passed").and_then(texts).into_iter().flatten().collect(),
             resynced: value.get("reloaded").and_then(texts).into_iter().flatten().collect(),
             truncated: value.get("truncated").and_then(texts).into_iter().flatten().collect(),
             truncates_all: value.get("truncates_all").is_some_and(|all| *all == true),
@@ -97,6 +126,12 @@ impl WholeReads {
             key: texts(value.get("key")?)?,
             done: value.get("done")?.as_u64()?,
         })
+    }
+}
+
+fn rename_requests<'a>(requests: impl Iterator<Item = &'a mut TableRequest>, from: &str, to: &str) {
+    for request in requests.filter(|request| request.table == from) {
+        to.clone_into(&mut request.table);
     }
 }
 
@@ -173,6 +208,40 @@ impl Offset {
     /// Whether a snapshot or a load is requested or unfinished.
     pub(crate) fn has_whole_reads(&self) -> bool {
         self.initial.is_some() || self.blocking.is_some() || !self.loads.is_empty()
+    }
+
+    /// Lets the reads of a table continue under its new name.
+    pub(crate) fn rename_table(&mut self, from: &str, to: &str) {
+        for queue in self.initial.iter_mut().chain(&mut self.blocking) {
+            queue.rename_table(from, to);
+        }
+        for load in self.loads.values_mut().filter(|load| load.table == from) {
+            to.clone_into(&mut load.table);
+        }
+
+        rename_requests(self.incremental.tables.iter_mut(), from, to);
+        self.refills.rename(from, to);
+    }
+
+    /// Changes the [key signature](crate::table::Table::key_signature) in each cursor of a table.
+    pub(crate) fn change_cursor_keys(&mut self, table: &str, change: impl Fn(&mut [String])) {
+        let is_table = |request: &TableRequest| request.table == table;
+
+        for queue in self.initial.iter_mut().chain(&mut self.blocking) {
+            if queue.tables.front().is_some_and(is_table) {
+                change(&mut queue.key);
+            }
+        }
+        if self.incremental.tables.first().is_some_and(is_table) {
+            change(&mut self.incremental_key);
+        }
+
+        let loads = self.loads.values_mut().filter(|load| load.table == table);
+        for stored in loads.filter_map(|load| load.cursor.as_mut()?.get_mut("key")) {
+            let mut key = texts(stored).unwrap_or_default();
+            change(&mut key);
+            *stored = json!(key);
+        }
     }
 
     /// The stored form.
@@ -363,7 +432,7 @@ mod tests {
             loads: [(0, Load { table: "d.t".to_owned(), cursor: Some(json!({"rows": 1})), is_trial: true })].into(),
             position: Position { log: log.clone(), gtids: None, server: Some("7".into()), file_created: Some(9) },
             transaction: Some(TransactionCount { xid: "x".into(), total: 2, collections: vec![("d.t".into(), 2)] }),
-            initial: Some(WholeReads { truncates_all: true, ..whole.clone() }),
+            initial: Some(WholeReads { truncates_all: true, passed: ["d.u".to_owned()].into(), ..whole.clone() }),
             blocking: Some(WholeReads { has_keyless_rows: true, truncated: ["d.t".to_owned()].into(), ..whole }),
             incremental: Incremental { tables: vec![table], paused: true, ..Incremental::default() },
             incremental_key: key,
@@ -374,6 +443,37 @@ mod tests {
             ..Offset::default()
         };
         assert_eq!(Offset::from_stored(&offset.to_stored(), Flavor::MySql), Ok(offset));
+    }
+
+    #[test]
+    fn a_renamed_table_waits_for_a_snapshot_exactly_if_it_has_before() {
+        for (from, expected) in [("d.done", 0), ("d.named", 1), ("d.waiting", 1)] {
+            for to in ["d.a", "d.z"] {
+                let tables = [TableRequest { table: "d.named".to_owned(), filter: None }].into();
+                let mut queue = WholeReads { tables, rest_from: Some("d.r".to_owned()), ..WholeReads::default() };
+
+                queue.rename_table(from, to);
+
+                let named = queue.tables.iter().filter(|request| request.table == to).count();
+                assert_eq!(named + usize::from(queue.has_in_rest(to)), expected, "{from} to {to}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_load_keeps_its_cursor_through_the_renames_of_its_table_and_its_key() {
+        let load = |table: &str, key: [&str; 2]| Load {
+            table: table.to_owned(),
+            cursor: Some(json!({"key": key, "rows": 5})),
+            is_trial: false,
+        };
+        let mut offset = Offset { loads: [(0, load("d.a", ["Id int ", "the day date "]))].into(), ..Offset::default() };
+        let names = [("id", "the day"), ("the day", "Code")].map(|(old, new)| (old.to_owned(), new.to_owned())).into();
+
+        offset.rename_table("d.a", "d.b");
+        offset.change_cursor_keys("d.b", |key| crate::table::rename_in_signature(key, &names));
+
+        assert_eq!(offset.loads[&0], load("d.b", ["the day int ", "Code date "]));
     }
 
     #[test]

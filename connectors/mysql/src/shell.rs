@@ -13,7 +13,7 @@ use crate::{
 };
 use levada_connector_api::{Config, Diagnostic, Gauge, Remedy, SourceTaskContext, TaskSignal};
 use levada_connector_debezium::{
-    announcements::read_marking,
+    announcements::{approve, read_marking},
     ineffective::RulePatterns,
     progress::{LogState, ProgressTracker},
     signal::SignalFile,
@@ -442,6 +442,15 @@ impl Shell {
                 let (context, name) = (Arc::clone(&settings.context), Arc::clone(&topic));
                 let limit = tokio::task::spawn_blocking(move || context.max_record_bytes(&name)).await;
                 machine.record_limit_found(topic, limit.ok().flatten());
+            }
+            Command::Approve(topics) => {
+                let context = Arc::clone(&settings.context);
+                let response = tokio::task::spawn_blocking(move || approve(&*context, topics)).await;
+
+                let Ok(Ok(approved)) = response else {
+                    return Err(Error::Transient("the task has stopped while a table was renamed".to_owned()));
+                };
+                machine.topics_approved(&approved);
             }
             Command::Start(id, job, streamed) => self.jobs.start(id, *job, streamed),
             Command::Cancel(id) => self.jobs.cancel(id),

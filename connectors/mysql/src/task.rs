@@ -85,11 +85,16 @@ impl SourceTask for MySqlSourceTask {
         let mismatch = StoredMismatch::load(prefix, &states);
         states.retain(|(partition, _)| !is_mismatch(partition));
         states.retain(|(partition, _)| config.streams() || is_redaction(partition) || is_table_topic(partition));
+
+        // A source without any history would take its next scan for its first.
+        let has_history = states.iter().any(|(own, state)| offset::is_history(own) && !state.is_empty());
         for (own, state) in
             states.into_iter().filter(|(own, _)| *own != partition && own.get("server") == partition.get("server"))
         {
+            let is_obsolete = is_unused(&own, &state) || (has_history && offset::is_history(&own) && state.is_empty());
+
             // A runtime that cannot delete an offset keeps it.
-            if !(is_unused(&own, &state) && context.store_offset(&own, None).is_ok()) {
+            if !(is_obsolete && context.store_offset(&own, None).is_ok()) {
                 remember(&mut restart, own, state);
             }
         }

@@ -3,7 +3,7 @@
 
 use crate::binlog::TableName;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What a foreign key does to the rows that reference a changed row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,20 @@ impl Trigger {
     }
 }
 
+/// Gives the triggers on a table its new name, and its `columns` theirs. Those are keyed by the old ones in lowercase.
+pub(super) fn rename_parent(
+    triggers: &mut [Trigger],
+    from: &TableName,
+    to: &TableName,
+    columns: &BTreeMap<String, String>,
+) {
+    for trigger in triggers.iter_mut().filter(|trigger| trigger.is_on(from)) {
+        let column = trigger.column.as_ref().map(|name| columns.get(name).unwrap_or(name).to_lowercase());
+        *trigger = Trigger::new(to, column.as_ref());
+    }
+    triggers.sort();
+}
+
 /// The changes that reach `table`, also through other tables.
 pub(crate) fn triggers(table: &TableName, references: &[Reference]) -> Vec<Trigger> {
     let causes = |reference: &Reference, of_deletes: bool, of_updates: bool| {
@@ -105,6 +119,21 @@ pub(crate) fn note(triggers: &[Trigger], is_repaired: bool) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::{Action::*, *};
+
+    #[test]
+    fn triggers_follow_their_table_and_its_columns_in_the_order_of_a_scan() {
+        let on = |table: &str, column: &str| Trigger {
+            database: "d".to_owned(),
+            table: table.to_owned(),
+            column: Some(column.to_owned()),
+        };
+        let mut triggers = [on("a", "id"), on("b", "id")];
+
+        let columns = [("id".to_owned(), "Code".to_owned())].into();
+        rename_parent(&mut triggers, &on("a", "").parent(), &on("c", "").parent(), &columns);
+
+        assert_eq!(triggers, [on("b", "id"), on("c", "code")]);
+    }
 
     #[test]
     fn actions_are_followed_through_other_tables() {

@@ -165,7 +165,7 @@ pub(super) struct Lineage {
     /// Whether a later statement may have changed those rows. No scan can show that, because none has seen the table before.
     #[serde(skip_serializing_if = "is_default")]
     pub has_outdated_rows: bool,
-    /// Whether it has got a captured name since the last scan, with rows that the stream has not had under that name.
+    /// Whether it has got a captured name or another topic since the last scan, with rows that this topic lacks.
     #[serde(skip_serializing_if = "is_default")]
     pub has_joined: bool,
     /// Whether it was created under the name of a dropped table, and not swapped in.
@@ -191,7 +191,12 @@ impl Lineage {
         self.columns.iter().find(|column| column.name == name)
     }
 
-    fn is_described(&self) -> bool {
+    /// The names of its columns, in lowercase.
+    pub(super) fn column_names(&self) -> impl Iterator<Item = &String> {
+        self.columns.iter().map(|column| &column.name)
+    }
+
+    pub(super) fn is_described(&self) -> bool {
         !self.columns.is_empty()
     }
 
@@ -385,14 +390,15 @@ impl Lineages {
         self.update(name, |table| *table = Lineage::default());
     }
 
-    /// `to` is `None` if the new name is not captured.
-    pub(super) fn rename(&mut self, from: &TableName, to: Option<&TableName>, now_ms: i64) {
+    /// `to` is `None` if the new name is not captured. Unless the table `may_keep_topic`, it has to be read.
+    pub(super) fn rename(&mut self, from: &TableName, to: Option<&TableName>, may_keep_topic: bool, now_ms: i64) {
         let moved = self.remove(from).filter(|table| table.id != 0);
         let Some(to) = to else { return };
         self.remove(to);
         match moved {
             Some(table) => {
-                self.put(to, Lineage { is_new: false, has_joined: true, is_recreated: false, created: None, ..table });
+                let has_joined = table.has_joined || !may_keep_topic;
+                self.put(to, Lineage { is_new: false, has_joined, is_recreated: false, created: None, ..table });
             }
             None => self.create(to, false, now_ms),
         }
@@ -483,14 +489,14 @@ mod tests {
         let mut tables = Lineages::default();
         tables.create(&name("t"), true, 1);
         let first = tables.get(&name("t")).unwrap().id;
-        tables.rename(&name("t"), Some(&name("old")), 1);
-        tables.rename(&name("ghost"), Some(&name("t")), 1);
+        tables.rename(&name("t"), Some(&name("old")), false, 1);
+        tables.rename(&name("ghost"), Some(&name("t")), false, 1);
         tables.mark_dropped(&name("t"));
         let mut tables = Lineages::load(tables.take_unstored());
         assert_eq!((tables.get(&name("old")).unwrap().id, tables.get(&name("t"))), (first, None));
         tables.create(&name("t"), true, 2);
         assert!(tables.get(&name("t")).unwrap().is_recreated);
-        tables.rename(&name("old"), Some(&name("t")), 2);
+        tables.rename(&name("old"), Some(&name("t")), false, 2);
         assert!(!tables.get(&name("t")).unwrap().is_recreated);
     }
 }

@@ -8,7 +8,10 @@ use crate::{
 use levada_connector_debezium::mask::Mask;
 use levada_table_format::records::Family;
 use levada_table_sync::{Fact, Outline, OutlineColumn};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The columns in the key of a plan's events.
 pub(super) fn event_key(table: &Table) -> impl Iterator<Item = &Column> {
@@ -53,6 +56,11 @@ pub(super) fn outline(table: &Table, lineage: Option<&Lineage>) -> Outline {
         })
     };
 
+    // Without numbers, the announcer gives each set of names a description id of its own.
+    let columns: Vec<_> = table.visible_columns().filter_map(describe).collect();
+    let is_uncertain = columns.iter().any(|column| column.number.is_none());
+    let streamed = is_uncertain.then(|| table.visible_columns().map(|(_, column)| column.name.clone()).collect());
+
     Outline {
         schema: table.database.to_string(),
         name: table.short_name.to_string(),
@@ -64,6 +72,9 @@ pub(super) fn outline(table: &Table, lineage: Option<&Lineage>) -> Outline {
         row: Arc::clone(&table.value_schema),
         key_schema: table.key_schema(),
         row_key: Some(row_key(table)),
-        columns: table.visible_columns().filter_map(describe).collect(),
+        columns,
+        streamed,
+        catalog: None,
+        earlier_types: BTreeMap::new(),
     }
 }

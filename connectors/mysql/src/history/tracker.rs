@@ -5,6 +5,7 @@ use super::{
     cascade::{self, Reference, Trigger},
     lineage::{BinaryType, EarlyChange, Lineage, Lineages},
     outline::{event_key, outline, row_key},
+    topics::{self, Moves},
 };
 use crate::{
     binlog::{Alteration, TableName},
@@ -21,8 +22,8 @@ use levada_connector_debezium::{
 use levada_table_format::records::ResyncMark;
 use levada_table_sync as cdc;
 use levada_table_sync::{
-    Continuity, Fact, Histories, Outline, Scan, StreamEvent, Unlogged,
-    history::Announced,
+    Continuity, Fact, Histories, Outline, Renames, Scan, StreamEvent, Unlogged,
+    history::{Announced, KeptTopic},
     source::{Copies, Layout, LayoutColumn, Observation, Phase, SeenTable, TableCopy},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +39,7 @@ pub(crate) struct Observed<'a> {
     pub references: &'a [Reference],
     pub continuity: Continuity,
     pub is_selected: &'a dyn Fn(&str) -> bool,
+    pub planner: &'a Planner,
 }
 
 /// The state of all tables at the stream's position.
@@ -55,6 +57,8 @@ pub(crate) struct Tracker {
     reads_new_tables: bool,
     resyncs_new_tables: bool,
     follows_cascades: bool,
+    /// Whether announcements describe renames, so that those need no read.
+    is_announced: bool,
     /// The names that have lost their tables before any scan saw them. Their topics may have rows.
     vacated: BTreeSet<TableName>,
     /// See [`Self::take_joined`].
@@ -99,6 +103,7 @@ impl Tracker {
             reads_new_tables: config.snapshot.new_tables != "off",
             resyncs_new_tables: config.snapshot.resyncs_new_tables() && !is_mirror,
             follows_cascades: config.preset.name.is_some(),
+            is_announced: false,
             vacated: BTreeSet::new(),
             joined: Vec::new(),
         }
@@ -117,9 +122,78 @@ impl Tracker {
         &self.histories
     }
 
+    pub(crate) fn histories_mut(&mut self) -> &mut Histories {
+        &mut self.histories
+    }
+
+    /// See [`Histories::inheriting`].
+    pub(crate) fn inherit(&mut self, topics: BTreeMap<String, String>) {
+        self.histories = std::mem::take(&mut self.histories).inheriting(topics);
+    }
+
+    /// See [`Histories::set_announced`].
+    pub(crate) fn set_announced(&mut self, is_announced: bool) {
+        self.is_announced = is_announced;
+        self.histories.set_announced(is_announced);
+    }
+
     /// See [`Histories::store_announced`].
-    pub(crate) fn store_announced(&mut self, states: Vec<(String, Announced)>) {
-        self.histories.store_announced(states);
+    pub(crate) fn store_announced(&mut self, states: Vec<(String, Announced)>, now_ms: i64) {
+        self.histories.store_announced(states, now_ms);
+    }
+
+    /// The tables at the stream's position, for [`Self::follow_names`]. A `newcomer` need not be known.
+    pub(crate) fn scan_names(&self, newcomer: Option<&TableName>, planner: &Planner, time_ms: i64) -> Scan {
+        Scan { time_ms, ..topics::scan(&self.lineages, &self.histories, newcomer, |name| planner.named_topic(name)) }
+    }
+
+    /// See [`Histories::follow_names`].
+    pub(crate) fn follow_names(&mut self, scan: &Scan, approved: &BTreeSet<KeptTopic>) -> Moves {
+        topics::follow(&mut self.lineages, &mut self.histories, scan, approved)
+    }
+
+    /// Whether the histories would take this name for that of a table which has left it. `table` is `database.table`.
+    pub(crate) fn is_former_name(&self, table: &str) -> bool {
+        self.histories.routes().named(table).is_some_and(|route| route.name != table)
+    }
+
+    /// Whether a table's topic has its rows, as far as its names show.
+    pub(crate) fn has_topic(&self, name: &TableName) -> bool {
+        self.lineages.get(name).is_some_and(|lineage| !lineage.has_joined)
+    }
+
+    /// Has the next scan request the reads of these tables, whatever their names are then.
+    pub(crate) fn mark_unread(&mut self, is_unread: impl Fn(&TableName) -> bool) {
+        let names: Vec<_> = self.lineages.iter().map(|(name, _)| name).filter(|it| is_unread(it)).cloned().collect();
+        for name in names {
+            self.lineages.update(&name, |lineage| lineage.has_joined = true);
+        }
+    }
+
+    /// A table as the last scan has found it, under whichever name.
+    fn scanned(&self, name: &TableName) -> Option<&cdc::Table> {
+        let route = self.histories.routes().with_id(self.id_of(name)?)?;
+        self.histories.get(&route.name)?.identity.as_ref()
+    }
+
+    /// Whether the last scan has found a column with this name in a table's events.
+    pub(crate) fn had_column(&self, name: &TableName, column: &str) -> bool {
+        let column = column.to_lowercase();
+        self.scanned(name).is_some_and(|table| table.columns.iter().any(|it| it.name.to_lowercase() == column))
+    }
+
+    /// The names of a table's columns at the last scan, and in lowercase those at the stream's position.
+    pub(crate) fn column_names(&self, name: &TableName) -> BTreeSet<String> {
+        let scanned = self.scanned(name).into_iter().flat_map(|table| &table.columns).map(|column| &column.name);
+        scanned.chain(self.lineages.get(name).into_iter().flat_map(Lineage::column_names)).cloned().collect()
+    }
+
+    /// Follows the new names of a table that foreign keys refer to. See [`cascade::rename_parent`].
+    pub(crate) fn rename_parent(&mut self, from: &TableName, to: &TableName, columns: &BTreeMap<String, String>) {
+        let children: Vec<_> = self.cascades().map(|(name, ..)| name.clone()).collect();
+        for child in children {
+            self.lineages.update(&child, |lineage| cascade::rename_parent(&mut lineage.triggers, from, to, columns));
+        }
     }
 
     /// What a plan says about its table at the stream's position.
@@ -167,8 +241,12 @@ impl Tracker {
         }
     }
 
-    pub(crate) fn altered(&mut self, name: &TableName, alterations: &[Alteration]) {
-        let awaits_scan = self.copies.is_none() && alterations.iter().any(Alteration::may_change_rows);
+    /// If the source `has_rules`, a column's new name may hide its values.
+    pub(crate) fn altered(&mut self, name: &TableName, alterations: &[Alteration], has_rules: bool) {
+        let follows_renames = self.is_announced && !has_rules && self.scanned(name).is_some();
+        let is_followed = |it: &Alteration| follows_renames && matches!(it, Alteration::Rename { .. });
+        let awaits_scan =
+            self.copies.is_none() && alterations.iter().any(|it| it.may_change_rows() && !is_followed(it));
 
         self.lineages.update(name, |lineage| {
             lineage.alter(alterations);
@@ -177,9 +255,35 @@ impl Tracker {
         self.forget(name);
     }
 
-    /// Notes that the stream has rows of a table with this plan.
-    pub(crate) fn note_rows(&mut self, table: &Table, now_ms: i64) {
-        self.streamed(&table.name, StreamEvent::Written(facts(table)), now_ms);
+    /// Gives the columns of a plan from the stream their numbers before an announcement has them. Returns whether no statement
+    /// explains one of them, which counts as a rewrite.
+    pub(crate) fn number_streamed(&mut self, table: &Table) -> bool {
+        let name = table.table_name();
+        let Some(lineage) = self.lineages.get(&name) else { return false };
+
+        // The binlog also has the columns that the catalog hides from this user.
+        let is_unknown = |(index, column): (usize, &Column)| {
+            table.field_of(index).is_some() && lineage.column(&column.name).is_none()
+        };
+        if !table.visible_columns().any(is_unknown) {
+            return false;
+        }
+
+        let is_unexplained = lineage.is_described();
+        self.lineages.update(&name, |lineage| {
+            lineage.describe(&column_names(table));
+            lineage.is_altered |= is_unexplained;
+        });
+        self.forget(&name);
+        is_unexplained
+    }
+
+    /// Notes that the stream has rows of a table with this plan. The last scan has the `scanned` names for its renamed columns.
+    pub(crate) fn note_rows(&mut self, table: &Table, scanned: &Renames, now_ms: i64) {
+        if !self.is_former_name(&table.name) {
+            let facts = facts(table).iter().map(|fact| fact.renamed(scanned)).collect();
+            self.streamed(&table.name, StreamEvent::Written(facts), now_ms);
+        }
 
         let name = &table.table_name();
         if self.lineages.get(name).is_some_and(|lineage| lineage.is_new) {
@@ -216,10 +320,14 @@ impl Tracker {
         self.lineages.update(name, |lineage| lineage.note_creation(server, time));
     }
 
-    /// `to` is `None` if the new name is not captured.
-    pub(crate) fn renamed(&mut self, from: &TableName, to: Option<&TableName>, now_ms: i64) {
+    /// `to` is `None` if the new name is not captured. Only a table that `keeps_rules` may keep its topic, which
+    /// [`Self::follow_names`] then decides.
+    pub(crate) fn renamed(&mut self, from: &TableName, to: Option<&TableName>, keeps_rules: bool, now_ms: i64) {
+        let may_keep_topic =
+            keeps_rules && self.is_announced && self.resyncs_new_tables && self.scanned(from).is_some();
+
         self.vacate(from);
-        self.lineages.rename(from, to, now_ms);
+        self.lineages.rename(from, to, may_keep_topic, now_ms);
         self.seen.retain(|name, _| name != from && Some(name) != to);
     }
 
@@ -488,7 +596,8 @@ impl Tracker {
             let mut tables = Scan { continuity: scan.continuity, resyncs_new, ..Scan::default() };
             for (name, seen) in &self.seen {
                 tables.added_later.extend((!self.reads_new_tables).then_some(seen.identity.id));
-                tables.tables.insert(name.to_string(), (seen.topic.clone(), seen.identity.clone()));
+                let topic = scan.planner.named_topic(name).to_string();
+                tables.tables.insert(name.to_string(), (topic, seen.identity.clone()));
             }
             self.histories.begin_scan();
             self.histories.observe(&tables, &empty, scan.is_selected, now_ms);

@@ -27,8 +27,8 @@ pub(super) fn step(capture: &mut Capture, now: Now) {
 
 /// Announces the due tables. One that the last scan has not described is described by another.
 pub(super) fn announce(capture: &mut Capture) {
-    let Capture { announcer, history, offset, emitter, is_in_snapshot, .. } = capture;
-    let outlines = std::mem::take(&mut history.outlines);
+    let Capture { announcer, history, offset, emitter, planner, is_in_snapshot, .. } = capture;
+    let mut outlines = std::mem::take(&mut history.outlines);
     let histories = history.tracker.histories();
     if offset.initial.is_some() || !announcer.has_work(histories) {
         return;
@@ -37,10 +37,13 @@ pub(super) fn announce(capture: &mut Capture) {
     let reading = |name: &str, _| reading(offset, name, is_in_snapshot(name));
     let mut undescribed = BTreeSet::new();
     for table in announcer.due(histories, usize::MAX, reading) {
-        let outline = outlines.get(&table.name);
+        let outline = outlines.remove(&table.name).map(|outline| planner.with_earlier_types(histories, outline));
         if table.id.is_some() && outline.is_none() {
             undescribed.insert(table.name);
-        } else if let Some(record) = announcer.reached(histories, table, outline) {
+            continue;
+        }
+
+        for record in announcer.reached(histories, table, outline.as_ref()) {
             emitter.batch.push(record);
         }
     }

@@ -10,6 +10,7 @@ use crate::{
     error::{Error, Result},
     event::{Emitter, EventTime, Origin, SchemaChanges},
     offset::{Offset, WholeReads},
+    position::LogPosition,
     table::{Definition, Planner, Table},
 };
 use levada_connector_api::{
@@ -29,7 +30,7 @@ use levada_connector_debezium::{
     signal::TableRequest,
 };
 use levada_table_sync::{
-    Histories, Outline, StreamEvent,
+    Histories, Outline, Renames, StreamEvent,
     consistency::Boundary,
     source::reader::{Limits, StreamedKeys},
 };
@@ -213,7 +214,22 @@ impl Capture {
         self.notices.push(Notice::Info(text));
     }
 
-    /// Emits the announcement that has to precede a change with this plan, if any.
+    /// Notes that the stream has rows with a new plan, of a table that is not mirrored.
+    pub(super) fn note_rows(&mut self, table: &Table) {
+        let now_ms = self.now_ms();
+        let history = &mut self.history;
+
+        let mut scanned = Renames::new();
+        if self.announcer.is_enabled() {
+            if history.tracker.number_streamed(table) {
+                history.request_scan();
+            }
+            scanned = self.announcer.scanned_names(history.tracker.histories(), &history.tracker.outline(table));
+        }
+        history.tracker.note_rows(table, &scanned, now_ms);
+    }
+
+    /// Emits the announcement that has to precede a change with this plan, or the further rows of a read, if any.
     pub(super) fn announce_change(&mut self, table: &Table) {
         if self.announcer.is_unchecked(&table.topic, &table.value_schema) {
             let reading = reading(&self.offset, &table.name, true);
@@ -230,7 +246,7 @@ impl Capture {
     fn announce(
         &mut self,
         table: &Table,
-        decide: impl FnOnce(&mut Announcer, &Histories, &Outline) -> Option<SourceRecord>,
+        decide: impl FnOnce(&mut Announcer, &Histories, &Outline) -> Vec<SourceRecord>,
     ) {
         // The signal table has no history that could store what its topic was told.
         if !self.history.is_change_log || self.planner.scope.is_signal_table(&table.name) {
@@ -238,7 +254,9 @@ impl Capture {
         }
 
         let tracker = &self.history.tracker;
-        if let Some(record) = decide(&mut self.announcer, tracker.histories(), &tracker.outline(table)) {
+        let outline = self.planner.with_earlier_types(tracker.histories(), tracker.outline(table));
+
+        for record in decide(&mut self.announcer, tracker.histories(), &outline) {
             self.emitter.batch.push(record);
         }
     }
@@ -342,10 +360,35 @@ impl Capture {
         scope.filters.redaction.has_rules() && self.history.tracker.id_of(name).is_none() && scope.has_history(name)
     }
 
+    /// Whether a table has a name whose topic may be another table's, and no scan has confirmed its own.
+    pub(super) fn awaits_topic(&self, name: &TableName) -> bool {
+        let tracker = &self.history.tracker;
+        let routes = tracker.histories().routes();
+
+        routes.has_moves()
+            && self.planner.scope.has_history(name)
+            && routes.needs_scan(tracker.id_of(name).unwrap_or(0), &name.to_string(), &self.planner.named_topic(name))
+    }
+
+    /// Whether a snapshot may have read a table as it was after the statement at `log`, or will.
+    pub(super) fn may_have_read_after(&self, table: &str, log: &LogPosition) -> bool {
+        let offset = &self.offset;
+        let is_running = offset.initial.iter().chain(&offset.blocking).any(|queue| !queue.omits_rows);
+
+        (is_running || offset.read_until.as_ref().is_some_and(|end| log < end)) && !self.awaits_snapshot(table)
+    }
+
     /// Defers the read of a table that is newer than the stream's position. Masks and exclusions follow the statements in the
-    /// stream, so they may not know its present names yet (invariant 16).
+    /// stream, so they may not know its present names yet (invariant 16). So do a change log's topics and column numbers.
     pub(super) fn await_statements(&mut self, table: &Table) -> Result<()> {
-        let (name, scope, history) = (table.table_name(), &self.planner.scope, &mut self.history);
+        let name = table.table_name();
+        let tracker = &self.history.tracker;
+        let is_unplaced = match tracker.id_of(&name) {
+            Some(_) => self.announcer.is_enabled() && !tracker.explains(table),
+            None => self.awaits_topic(&name),
+        };
+
+        let (scope, history) = (&self.planner.scope, &mut self.history);
         let redaction = &scope.filters.redaction;
         let is_tracked = history.is_enabled && !history.is_fresh && !scope.is_signal_table(&table.name);
         if table.filter.is_undecided && !is_tracked {
@@ -355,12 +398,11 @@ impl Capture {
         }
 
         let is_same = |known: Vec<String>| table.visible_columns().map(|(_, column)| &column.name).eq(&known);
-        if !is_tracked
-            || !redaction.has_rules()
+        let has_rules_in_place = !redaction.has_rules()
             || (!table.filter.is_undecided
                 && history.tracker.explains(table)
-                && redaction.protected_layout(name.parts()).is_none_or(is_same))
-        {
+                && redaction.protected_layout(name.parts()).is_none_or(is_same));
+        if !is_tracked || (has_rules_in_place && !is_unplaced) {
             return Ok(());
         }
         history.tracker.forget(&name);
@@ -383,7 +425,7 @@ impl Capture {
         let Some(initial) = &self.offset.initial else { return false };
         let is_waiting = match initial.tables.iter().position(|waiting| waiting.table == table) {
             Some(place) => place > 0 || initial.last.is_none(),
-            None => initial.rest_from.as_deref().is_some_and(|from| table >= from),
+            None => initial.has_in_rest(table),
         };
         is_waiting && self.snapshots_rows_of(table) && self.override_of(table).is_none()
     }

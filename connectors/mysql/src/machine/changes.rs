@@ -7,6 +7,7 @@ use super::{
     reads::Reads,
     signals::Signals,
     table_change::TableChange,
+    topics,
     transactions::{Header, Item, is_begin},
 };
 use crate::{
@@ -286,7 +287,7 @@ fn plan(map: &TableMap, capture: &mut Capture) -> Result<Option<Arc<Table>>> {
     let name = name();
     let damaged = |source| Error::Binlog { position: format!("a table map of {name}"), source: Box::new(source) };
     let mut columns = map.columns().map_err(damaged)?;
-    if !capture.has_definition(&name) {
+    if !topics::admit(&name, capture) || !capture.has_definition(&name) {
         return Ok(None);
     }
     if capture.history.names.is_none() && capture.is_unexplained(&name) {

@@ -10,6 +10,7 @@ use crate::{
     table::{Definition, IndexPart},
 };
 use levada_connector_api::Diagnostic;
+use levada_table_sync::history::KeptTopic;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -56,6 +57,8 @@ pub(crate) enum Command {
     CheckPart(BTreeSet<TableName>, LogPosition),
     /// Find the largest record that a topic accepts: `record_limit_found`.
     FindRecordLimit(Arc<str>),
+    /// Ask the worker which of these topics their tables may have: `topics_approved`.
+    Approve(BTreeSet<KeptTopic>),
     /// Start a job, whose view must see the transaction that ends at this position. The shell does not wait for it: `finished`.
     Start(JobId, Box<Job>, Option<LogPosition>),
     /// End a job and its view.

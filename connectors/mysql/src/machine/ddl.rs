@@ -1,6 +1,6 @@
 //! The statements in the binlog: what they do to tables, and their events.
 
-use super::{capture::Capture, identities, mirror, reads::Reads, table_change::TableChange};
+use super::{capture::Capture, identities, mirror, reads::Reads, renames, table_change::TableChange, topics};
 use crate::{
     binlog::{Query, Statement, TableName},
     error::Result,
@@ -27,7 +27,7 @@ pub(super) fn table_changed(change: &TableChange, moment: &EventTime, capture: &
                 moment.log
             ));
         }
-        TableChange::Renamed { to, .. } if scope.has_table(to) => {
+        TableChange::Renamed { to, .. } if scope.has_table(to) && !capture.history.tracker.has_topic(to) => {
             Reads::table_replaced(&to.to_string(), &moment.log, capture);
         }
         _ => {}
@@ -60,6 +60,9 @@ pub(super) fn statement(
     if !described.chain(truncated).all(|table| capture.has_definition(table)) {
         return Ok(false);
     }
+    if truncated.is_some_and(|table| !topics::admit(table, capture)) {
+        return Ok(false);
+    }
     if let Statement::Change(_) = query.statement {
         reject_unlogged(&changes, moment, capture)?;
     }
@@ -82,10 +85,13 @@ pub(super) fn statement(
         }
     }
     definitions.clear();
+
+    topics::expire_names(capture);
     identities::statement(query, &changes, &moment.log, capture);
     for change in &changes {
         table_changed(change, moment, capture, reads);
     }
+    renames::statement_ended(&changes, capture);
     Ok(true)
 }
 
@@ -144,7 +150,9 @@ fn truncate(name: &TableName, moment: &EventTime, capture: &mut Capture) -> Resu
         }
     };
     capture.emitter.truncate(table, capture.emitter.source(moment, table), Vec::new());
-    capture.announcer.truncated(capture.history.tracker.histories(), &table.name);
+    if !capture.history.tracker.is_former_name(&table.name) {
+        capture.announcer.truncated(capture.history.tracker.histories(), &table.name);
+    }
     capture.changes += 1;
     Ok(())
 }

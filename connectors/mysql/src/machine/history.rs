@@ -1,6 +1,6 @@
 //! The tables' identities, and the state of their scans.
 
-use super::{cascades::Cascades, command::CatalogScan};
+use super::{cascades::Cascades, command::CatalogScan, topics::Approvals};
 use crate::{
     binlog::TableName, config::SourceConfig, flavor::Flavor, history::Tracker, offset::Offset, position::LogPosition,
 };
@@ -50,6 +50,7 @@ pub(crate) fn unread_tables(offset: &SourceOffset) -> UnreadTables {
 pub(super) struct History {
     pub tracker: Tracker,
     pub cascades: Cascades,
+    pub approvals: Approvals,
     /// The estimated rows of each table.
     pub estimates: BTreeMap<String, u64>,
     /// The latest `levada resync`.
@@ -103,6 +104,7 @@ impl History {
         Self {
             tracker: Tracker::load(config, offsets),
             cascades: Cascades::default(),
+            approvals: Approvals::default(),
             estimates: BTreeMap::new(),
             resync: position.and_then(|position| Resync::from_json(position.get(RESYNC)?)),
             untried: stored.with_omitted_rows().map(str::to_owned).collect(),

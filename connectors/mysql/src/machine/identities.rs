@@ -1,6 +1,6 @@
 //! Carries the identities of tables and columns through the statements in the stream.
 
-use super::{capture::Capture, mirror, table_change::TableChange};
+use super::{capture::Capture, mirror, renames, table_change::TableChange};
 use crate::{
     binlog::{Alteration, Query, Statement, TableName, alterations, computed_columns},
     position::LogPosition,
@@ -37,7 +37,10 @@ pub(super) fn statement(query: &Query, changes: &[TableChange], log: &LogPositio
             }
             capture.planner.scope.altered(table, &column_changes(&alterations));
             note_expressions(query, table, capture);
-            capture.history.tracker.altered(table, &alterations);
+            renames::follow_columns(table, &alterations, log, capture);
+
+            let has_rules = capture.planner.scope.filters.redaction.has_rules();
+            capture.history.tracker.altered(table, &alterations, has_rules);
         }
         (Statement::CreateTable { replaces, .. }, Some(TableChange::Created(table))) => {
             if *replaces {
@@ -73,10 +76,11 @@ fn note_expressions(query: &Query, table: &TableName, capture: &Capture) {
 
 /// Follows a change of a table at `log`.
 pub(super) fn table_changed(change: &TableChange, log: &LogPosition, capture: &mut Capture) {
+    let mut keeps_rules = false;
     match change {
         TableChange::Renamed { from, to } => {
             mirror::check_read(from, log, capture);
-            capture.planner.scope.renamed(from, to);
+            keeps_rules = renames::follow_rules(from, to, capture);
         }
         TableChange::Dropped(_) | TableChange::DatabaseDropped(_) => {
             capture.planner.scope.filters.redaction.dropped(|(database, table)| change.concerns(database, table));
@@ -108,7 +112,7 @@ pub(super) fn table_changed(change: &TableChange, log: &LogPosition, capture: &m
             is_relevant(table)
         }
         TableChange::Renamed { from, to } => {
-            tracker.renamed(from, Some(to).filter(|to| scope.has_history(to)), now_ms);
+            tracker.renamed(from, Some(to).filter(|to| scope.has_history(to)), keeps_rules, now_ms);
             is_relevant(from) || is_relevant(to)
         }
         TableChange::Dropped(table) => tracker.dropped(|name| name == table) || is_relevant(table),
@@ -120,7 +124,10 @@ pub(super) fn table_changed(change: &TableChange, log: &LogPosition, capture: &m
             } else {
                 StreamEvent::Truncated { position: Some(log.ordinal()) }
             };
-            tracker.streamed(&table.to_string(), event, now_ms);
+            let name = table.to_string();
+            if !tracker.is_former_name(&name) {
+                tracker.streamed(&name, event, now_ms);
+            }
             false
         }
         TableChange::Unlogged(table) => {

@@ -38,12 +38,13 @@ pub(super) fn wants_rows(database: &Str, table: &Str, capture: &mut Capture) -> 
 /// Completes the plan of a table that has these columns at the stream's position. In a mirror, the plan then belongs to the
 /// table's copy, if there is one.
 pub(super) fn adapt(table: &mut Table, capture: &mut Capture) -> Result<()> {
-    let (name, now_ms) = (table.table_name(), capture.now_ms());
-    let history = &mut capture.history;
-    if history.tracker.copies.is_none() {
-        history.tracker.note_rows(table, now_ms);
+    if capture.history.tracker.copies.is_none() {
+        capture.note_rows(table);
         return Ok(());
     }
+
+    let (name, now_ms) = (table.table_name(), capture.now_ms());
+    let history = &mut capture.history;
     table.mirrored = None;
     let Some(before) = history.tracker.copy_of(&name).map(|copy| (copy.takes_changes(), copy.layout.clone())) else {
         return Ok(());

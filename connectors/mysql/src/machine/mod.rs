@@ -15,6 +15,7 @@
 //! | [`mirror`] | with `preset=mirror`, routes rows to the tables' copies |
 //! | [`loads`] | with `preset=changes`, takes the tables with a key from a snapshot, to read them beside the stream |
 //! | [`announcements`] | with `preset=changes`, announces what scans have found |
+//! | [`topics`], [`renames`] | with `preset=changes`, carry a table's topic and its reads through renames |
 //! | [`signals`] | applies the effects of the shared `SignalExecutor` |
 //!
 //! These invariants hold at every step:
@@ -39,6 +40,7 @@ mod parts;
 mod prepared;
 mod read_requests;
 mod reads;
+mod renames;
 mod scans;
 mod signals;
 mod snapshot;
@@ -49,6 +51,7 @@ mod table_read;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod topics;
 mod transactions;
 
 pub(crate) use capture::{Delivery, Notice};

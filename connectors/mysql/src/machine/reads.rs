@@ -64,9 +64,7 @@ impl Reads {
     /// Called when another table has taken a captured name at `log`. A snapshot whose view is older may have read that table
     /// before it was filled, as gh-ost and pt-online-schema-change do it, so it is read again.
     pub(super) fn table_replaced(table: &str, log: &LogPosition, capture: &mut Capture) {
-        let offset = &capture.offset;
-        let is_running = offset.initial.iter().chain(&offset.blocking).any(|queue| !queue.omits_rows);
-        if (is_running || offset.read_until.as_ref().is_some_and(|end| log < end)) && !capture.awaits_snapshot(table) {
+        if capture.may_have_read_after(table, log) {
             capture.inform(format!("table {table} is read again, because it was replaced during a snapshot"));
             request_whole(capture, vec![TableRequest { table: table.to_owned(), filter: None }]);
         }

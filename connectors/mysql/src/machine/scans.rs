@@ -10,6 +10,7 @@ use super::{
     command::{CatalogScan, Command, ScanRequest},
     mirror, read_requests,
     timers::Now,
+    topics::{self, Approvals},
 };
 use crate::{binlog::TableName, error::Result, history::Observed, table::numbered_indexes};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
@@ -177,9 +178,13 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
         let was_followed = capture.history.has_observed;
         capture.history.tracker.remember(table.table_name(), seen, is_empty && was_followed);
     }
-    let Capture { history, planner, notices, commands, jobs, .. } = capture;
+
+    let history = &capture.history;
     let described: BTreeSet<_> = history.tracker.described().chain(history.unusable.keys()).collect();
-    if scan.listed.keys().all(|name| described.contains(name)) {
+
+    // If the worker has to approve a topic, the next scan is due at once.
+    if scan.listed.keys().all(|name| described.contains(name)) && topics::place(None, capture) {
+        let Capture { history, planner, notices, commands, jobs, .. } = capture;
         if has_current_names {
             planner.scope.listed(&scan.names, &scan.layouts);
         }
@@ -187,12 +192,14 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
             name.split_once('.').is_some_and(|(database, table)| planner.scope.filters.table(database, table))
         };
         let continuity = std::mem::take(&mut history.continuity);
-        let is_behind = history
-            .tracker
-            .observe(&Observed { references: &scan.references, continuity, is_selected: &is_selected }, now_ms);
+        let is_behind = history.tracker.observe(
+            &Observed { references: &scan.references, continuity, is_selected: &is_selected, planner },
+            now_ms,
+        );
         (history.needed, history.has_observed) = (is_behind.then_some((now.elapsed, now.elapsed)), true);
         history.is_fresh = false;
         history.doubtful.clear();
+        history.approvals = Approvals::default();
         history.cascades.watch(&history.tracker, &scan.listed, &mut planner.scope);
         if history.has_preset() {
             history.cascades.link(&scan.references, &history.tracker, jobs);
@@ -213,6 +220,7 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
         if !capture.offset.has_whole_reads() {
             capture.offset.refills.retain(|table| capture.history.estimates.contains_key(table));
         }
+        topics::follow_routes(capture);
         announcements::announce(capture);
     }
     Ok(())

@@ -5,6 +5,7 @@ use super::{
     command::{Channel, Command, Listed},
     incremental, read_requests,
     reads::Reads,
+    topics,
 };
 use crate::{
     error::Result,
@@ -109,6 +110,12 @@ impl Signals {
                 }
                 SignalEffect::Announce(request) => {
                     capture.announcer.request(capture.history.tracker.histories(), request);
+                }
+                SignalEffect::Forget(signal) => topics::forget(&signal, capture),
+                SignalEffect::ReturnToNamedTopics(tables) => {
+                    for table in &tables {
+                        topics::return_to_named_topic(table, capture);
+                    }
                 }
                 SignalEffect::Inform(text) => capture.inform(text),
                 SignalEffect::Warn(text) => capture.warn(text),

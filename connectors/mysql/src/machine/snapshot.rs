@@ -90,12 +90,28 @@ impl Snapshot {
         let queue = self.queue(capture);
         self.is_first = queue.done == 0 && queue.last.is_none();
         let named = queue.tables.iter().filter_map(|request| self.listed.get(&request.table));
-        let rest = queue.rest_from.iter().flat_map(|from| self.listed.range(from.clone()..)).map(|(_, rows)| rows);
+        let rest = self.listed.iter().filter(|(table, _)| queue.has_in_rest(table)).map(|(_, rows)| rows);
         let notice =
             Notice::SnapshotBegun { done: queue.done as usize, estimates: named.chain(rest).copied().collect() };
         capture.notices.push(notice);
         capture.commands.push_back(Command::Deliver);
+
+        self.mark_unlisted(capture);
         self.open_next(capture);
+    }
+
+    /// The list of tables is slightly newer than the view, so it lacks a table that was renamed in between. This snapshot skips
+    /// that table, which therefore must not count as read under its new name.
+    fn mark_unlisted(&self, capture: &mut Capture) {
+        let Capture { offset, history, announcer, .. } = capture;
+        let queue = if self.is_initial { &offset.initial } else { &offset.blocking };
+        let Some(queue) = queue.as_ref().filter(|queue| announcer.is_enabled() && !queue.omits_rows) else { return };
+
+        history.tracker.mark_unread(|table| {
+            let name = table.to_string();
+            let is_requested = || self.is_initial || queue.tables.iter().any(|request| request.table == name);
+            !self.listed.contains_key(&name) && is_requested()
+        });
     }
 
     /// Opens the first waiting table that exists, or closes the view.
@@ -128,9 +144,10 @@ impl Snapshot {
         let queue = self.queue(capture);
         let is_empty = queue.tables.is_empty();
         let Some(from) = queue.rest_from.take_if(|_| is_empty) else { return };
+        let passed = queue.passed.clone();
         let config = &capture.config.snapshot;
         let count = if config.order_by_rows == "disabled" { NAMED_TABLES } else { NAMED_TABLES_IN_ORDER };
-        let mut rest = self.listed.range(from..);
+        let mut rest = self.listed.range(from..).filter(|(table, _)| !passed.contains(*table));
         let mut tables: Vec<_> = rest.by_ref().take(count).collect();
         config.put_in_order(&mut tables, |(_, rows)| **rows as f64);
         let queue = self.queue(capture);
@@ -207,6 +224,8 @@ impl Snapshot {
         let truncates = replaces_rows && !capture.emitter.skips("t");
         if !truncates && self.queue(capture).last.is_none() {
             capture.announce_read(&table, may_be_loaded && !replaces_rows);
+        } else if !truncates {
+            capture.announce_change(&table);
         }
 
         if truncates {

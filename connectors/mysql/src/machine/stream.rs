@@ -15,6 +15,7 @@ use super::{
     start::{Resume, ServerFacts, start_at},
     table_change::TableChange,
     timers::{Duty, Now, Timers},
+    topics,
     transactions::{Step, Transactions},
 };
 use crate::{
@@ -38,8 +39,9 @@ use levada_connector_debezium::{
 };
 use levada_table_format::calls::Marking;
 use levada_table_sync::{
-    Resumption, StreamGap,
+    FormerTables, Resumption, StreamGap,
     consistency::{Boundary, Reason},
+    history::KeptTopic,
     source::is_successor,
 };
 use std::{
@@ -119,6 +121,7 @@ impl Machine {
         let offsets: Vec<_> = restart.states.values().cloned().collect();
         let states: Vec<_> = offsets.iter().filter(|(stored, _)| !is_redaction(stored)).cloned().collect();
         let mut history = History::new(config, restart.offset.as_ref(), &states);
+        history.tracker.inherit(FormerTables::of(raw).into_topics());
         history.recoveries = Cluster::of(raw).unwrap_or_default().recoveries;
         history.was_interrupted =
             stored.as_ref().is_some_and(|at| facts.resumes_after_interruption(&at.position, config));
@@ -324,6 +327,7 @@ impl Machine {
     /// Takes what the worker lets a change log write.
     pub(crate) fn set_marking(&mut self, marking: Option<Marking>) {
         self.capture.announcer.set_marking(marking);
+        self.capture.history.tracker.set_announced(self.capture.announcer.is_enabled());
     }
 
     pub(crate) fn scope(&self) -> &Scope {
@@ -598,6 +602,10 @@ impl Machine {
         Ok(())
     }
 
+    pub(crate) fn topics_approved(&mut self, approved: &BTreeSet<KeptTopic>) {
+        topics::approved(approved, &mut self.capture);
+    }
+
     pub(crate) fn record_limit_found(&mut self, topic: Arc<str>, bytes: Option<usize>) {
         self.capture.record_limits.found(topic, bytes);
     }
@@ -610,7 +618,8 @@ impl Machine {
     /// Takes the records so far, with the offset after them.
     pub(crate) fn deliver(&mut self) -> Delivery {
         let capture = &mut self.capture;
-        let can_resume = self.reads.store_progress(capture) && !self.is_foreign_count && !self.signals.is_busy();
+        let is_undecided = self.signals.is_busy() || capture.history.approvals.is_pending();
+        let can_resume = self.reads.store_progress(capture) && !self.is_foreign_count && !is_undecided;
         capture.offset.transaction.clone_from(&capture.emitter.transaction);
         self.delivered = Some(capture.offset.position.log.clone());
         self.reads.parts.lingering = None;
@@ -633,7 +642,9 @@ impl Machine {
                 capture.history.tracker.note_stops(redaction);
             }
             states.extend(capture.planner.scope.filters.topics.take_unstored(&capture.config.capture.topic_prefix));
-            capture.history.tracker.store_announced(capture.announcer.take_unstored());
+
+            let now_ms = capture.now_ms();
+            capture.history.tracker.store_announced(capture.announcer.take_unstored(), now_ms);
             states.extend(capture.history.tracker.take_unstored());
         }
         let boundary = offset.as_ref().and_then(|_| self.boundary());

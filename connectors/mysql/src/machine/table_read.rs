@@ -368,6 +368,12 @@ impl TableRead {
                 capture.streamed_keys.insert(&table.name, &loads::key_columns(table), table.identity(values));
             }
         }
+
+        // Its table may have been migrated since the last part, without a change in the stream.
+        if !rows.is_empty() {
+            capture.announce_change(table);
+        }
+
         let moment = capture.moment(match self.purpose {
             Purpose::Copy(_) | Purpose::Load(_) => SnapshotMark::Snapshot,
             Purpose::Cascade(_) => SnapshotMark::Streaming,

@@ -1,6 +1,7 @@
 //! Captured tables: which they are, their definitions in the catalog, and the plans that turn their rows into values.
 
 mod definition;
+mod earlier_types;
 mod fallback;
 mod filter;
 mod indexes;
@@ -16,7 +17,7 @@ pub(crate) use definition::Definition;
 pub(crate) use fallback::fitted;
 pub(crate) use indexes::{IndexPart, numbered_indexes};
 pub(crate) use mirror::{described_type, type_id, type_modifier};
-pub(crate) use plan::{Table, row_bytes};
+pub(crate) use plan::{Table, rename_in_signature, row_bytes};
 pub(crate) use planner::Planner;
 pub(crate) use redaction::{column_changes, mentions, seen_columns};
 pub(crate) use scope::{Scope, is_helper_table, is_system};

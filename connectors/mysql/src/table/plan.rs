@@ -18,7 +18,10 @@ use levada_connector_debezium::{
 };
 use levada_table_format::records::ResyncMark;
 use levada_table_sync::source::reader::row_identity;
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 /// The plan of a table. A decoded row has one value for each of its columns.
 #[derive(Clone, Debug)]
@@ -221,6 +224,21 @@ impl Table {
             format!("{} {} {}", column.name, column.sql_type(), collation(column).unwrap_or_default())
         };
         self.key_columns().map(part).collect()
+    }
+}
+
+/// Gives the columns of a [`Table::key_signature`] their new `names`, which are keyed by the old ones in lowercase.
+pub(crate) fn rename_in_signature(signature: &mut [String], names: &BTreeMap<String, String>) {
+    for part in signature {
+        // A name may have spaces. A wrong guess only makes the read begin again.
+        let renamed = |(end, _): (usize, &str)| {
+            let (name, rest) = part.split_at(end);
+            Some(format!("{}{rest}", names.get(&name.to_lowercase())?))
+        };
+
+        if let Some(renamed) = part.rmatch_indices(' ').find_map(renamed) {
+            *part = renamed;
+        }
     }
 }
 

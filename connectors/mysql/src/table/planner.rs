@@ -54,6 +54,16 @@ impl Planner {
         }
     }
 
+    /// The topic of the table that has this name at the stream's position.
+    pub(crate) fn topic(&self, TableName { database, table }: &TableName) -> Arc<str> {
+        self.scope.filters.topics.route(None, database, table, self.naming.table(database, table))
+    }
+
+    /// The topic of the name itself. A renamed table of a change log has another one.
+    pub(crate) fn named_topic(&self, TableName { database, table }: &TableName) -> Arc<str> {
+        self.scope.filters.topics.choose(database, table, self.naming.table(database, table))
+    }
+
     /// The plan for the rows of a query.
     pub(crate) fn of_definition(&self, definition: &Definition) -> Result<Table> {
         self.check(definition)?;
@@ -85,7 +95,7 @@ impl Planner {
     ) -> Result<Table> {
         let TableName { database, table } = name;
         let filters = &self.scope.filters;
-        let topic = filters.topics.choose(database, table, self.naming.table(database, table));
+        let topic = self.topic(name);
         let all_treatments = self.treatments(name, &columns);
         let key = self.key_columns(name, &columns)?.unwrap_or_else(|| primary_key.clone());
         let key = self.reviewed_key(name, &columns, &all_treatments, key);
