@@ -41,7 +41,7 @@ pub fn approve(context: &dyn SourceTaskContext, kept: BTreeSet<KeptTopic>) -> ap
     for kept in kept {
         let question = MayKeepTopic { topic: kept.topic.clone(), named: kept.named.clone() };
         match question.call(|name, request| context.extension(name, request)) {
-            Ok(answer) => approved.extend(answer.unwrap_or(true).then_some(kept)),
+            Ok(may_keep) => approved.extend(may_keep.unwrap_or(true).then_some(kept)),
             Err(error) if error.kind == ErrorKind::Cancelled => return Err(error),
             Err(_) => {}
         }
