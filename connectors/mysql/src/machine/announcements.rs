@@ -7,6 +7,7 @@ use super::{
     command::Command,
     timers::Now,
 };
+use crate::table::with_earlier_types;
 use std::{collections::BTreeSet, time::Duration};
 
 /// The interval between checks whether a table's read or repair has ended.
@@ -37,7 +38,7 @@ pub(super) fn announce(capture: &mut Capture) {
     let reading = |name: &str, _| reading(offset, name, is_in_snapshot(name));
     let mut undescribed = BTreeSet::new();
     for table in announcer.due(histories, usize::MAX, reading) {
-        let outline = outlines.remove(&table.name).map(|outline| planner.with_earlier_types(histories, outline));
+        let outline = outlines.remove(&table.name).map(|outline| with_earlier_types(planner, histories, outline));
         if table.id.is_some() && outline.is_none() {
             undescribed.insert(table.name);
             continue;

@@ -11,7 +11,7 @@ use crate::{
     event::{Emitter, EventTime, Origin, SchemaChanges},
     offset::{Offset, WholeReads},
     position::LogPosition,
-    table::{Definition, Planner, Table},
+    table::{Definition, Planner, Table, with_earlier_types},
 };
 use levada_connector_api::{
     Bytes, Config, Diagnostic, SourceOffset, SourcePartition, SourceRecord, Str, packed::PolledRecord,
@@ -254,7 +254,7 @@ impl Capture {
         }
 
         let tracker = &self.history.tracker;
-        let outline = self.planner.with_earlier_types(tracker.histories(), tracker.outline(table));
+        let outline = with_earlier_types(&self.planner, tracker.histories(), tracker.outline(table));
 
         for record in decide(&mut self.announcer, tracker.histories(), &outline) {
             self.emitter.batch.push(record);

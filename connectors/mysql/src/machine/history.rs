@@ -1,6 +1,6 @@
 //! The tables' identities, and the state of their scans.
 
-use super::{cascades::Cascades, command::CatalogScan, topics::Approvals};
+use super::{approvals::Approvals, cascades::Cascades, command::CatalogScan};
 use crate::{
     binlog::TableName, config::SourceConfig, flavor::Flavor, history::Tracker, offset::Offset, position::LogPosition,
 };

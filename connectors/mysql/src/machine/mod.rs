@@ -23,6 +23,7 @@
 //! - After any number of restarts, the last event of each row is the row's last state.
 
 mod announcements;
+mod approvals;
 mod capture;
 mod cascades;
 mod changes;

@@ -1,7 +1,7 @@
-//! With `preset=changes`, carries reads and foreign keys through the renames that announcements describe, so that no row
+//! With `preset=changes`, carries rules, cursors and foreign keys through the renames that announcements describe, so that no row
 //! is read again.
 
-use super::{capture::Capture, incremental, table_change::TableChange, topics};
+use super::{capture::Capture, table_change::TableChange, topics};
 use crate::{
     binlog::{Alteration, TableName},
     position::LogPosition,
@@ -53,25 +53,6 @@ pub(super) fn statement_ended(changes: &[TableChange], capture: &mut Capture) {
     if has_new_name {
         topics::place(None, capture);
     }
-}
-
-/// Lets the reads of a table that has kept its topic continue under its new name.
-pub(super) fn move_reads(from: &str, to: &str, capture: &mut Capture) {
-    let Capture { offset, history, streamed_keys, load_plans, .. } = capture;
-    offset.rename_table(from, to);
-    load_plans.remove(from);
-
-    if streamed_keys.is_watching(from) {
-        streamed_keys.forget(from);
-        streamed_keys.watch(to);
-    }
-    if history.untried.remove(from) {
-        history.untried.insert(to.to_owned());
-    }
-    if let Some(rows) = history.estimates.remove(from) {
-        history.estimates.insert(to.to_owned(), rows);
-    }
-    incremental::report(capture);
 }
 
 /// Follows the columns that an `ALTER TABLE` at `log` renames.

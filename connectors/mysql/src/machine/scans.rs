@@ -6,11 +6,12 @@
 
 use super::{
     announcements,
+    approvals::Approvals,
     capture::{Capture, Notice},
     command::{CatalogScan, Command, ScanRequest},
     mirror, read_requests,
     timers::Now,
-    topics::{self, Approvals},
+    topics,
 };
 use crate::{binlog::TableName, error::Result, history::Observed, table::numbered_indexes};
 use levada_connector_api::{Diagnostic, DiagnosticKind};

@@ -2,31 +2,10 @@
 //!
 //! The worker has to approve a topic that is not the name's own. No event and no offset leaves until it has responded.
 
-use super::{capture::Capture, command::Command, renames};
+use super::{capture::Capture, command::Command, incremental};
 use crate::{binlog::TableName, history::Moves};
 use levada_table_sync::{ForgetTables, history::KeptTopic};
-use std::collections::{BTreeMap, BTreeSet};
-
-/// What the worker has said about kept topics since the last complete scan.
-#[derive(Debug, Default)]
-pub(super) struct Approvals {
-    responses: BTreeMap<KeptTopic, bool>,
-    pending: Option<Request>,
-}
-
-/// A decision that waits for the worker.
-#[derive(Debug)]
-struct Request {
-    topics: BTreeSet<KeptTopic>,
-    newcomer: Option<TableName>,
-}
-
-impl Approvals {
-    /// Whether the histories have yet to follow the names at the stream's position.
-    pub(super) fn is_pending(&self) -> bool {
-        self.pending.is_some()
-    }
-}
+use std::collections::BTreeSet;
 
 /// Gives all tables their topics, including a `newcomer` that no statement may have shown. Returns false while the worker is
 /// asked, whose response completes that.
@@ -38,22 +17,17 @@ pub(super) fn place(newcomer: Option<&TableName>, capture: &mut Capture) -> bool
     }
 
     let scan = history.tracker.scan_names(newcomer, planner, time_ms);
-    let mut topics = history.tracker.histories().kept_topics(&scan);
-    let responses = &history.approvals.responses;
-    topics.retain(|topic| !responses.contains_key(topic));
-
-    if !topics.is_empty() {
-        commands.push_front(Command::Approve(topics.clone()));
-        history.approvals.pending = Some(Request { topics, newcomer: newcomer.cloned() });
+    let kept = history.tracker.histories().kept_topics(&scan);
+    if let Some(topics) = history.approvals.request(kept, newcomer) {
+        commands.push_front(Command::Approve(topics));
         return false;
     }
 
-    let approved = responses.iter().filter(|(_, is_approved)| **is_approved).map(|(topic, _)| topic.clone()).collect();
-    let Moves { kept, taken, displaced } = history.tracker.follow_names(&scan, &approved);
+    let Moves { kept, taken, displaced } = history.tracker.follow_names(&scan, &history.approvals.approved());
     follow_routes(capture);
 
     for (from, to) in &kept {
-        renames::move_reads(from, to, capture);
+        move_reads(from, to, capture);
     }
     for (from, to) in &taken {
         capture.offset.refills.rename(from, to);
@@ -73,13 +47,7 @@ pub(super) fn admit(name: &TableName, capture: &mut Capture) -> bool {
 
 /// Takes the response to [`Command::Approve`].
 pub(super) fn approved(approved: &BTreeSet<KeptTopic>, capture: &mut Capture) {
-    let approvals = &mut capture.history.approvals;
-    let Some(Request { topics, newcomer }) = approvals.pending.take() else { return };
-
-    for topic in topics {
-        let is_approved = approved.contains(&topic);
-        approvals.responses.insert(topic, is_approved);
-    }
+    let newcomer = capture.history.approvals.respond(approved);
     place(newcomer.as_ref(), capture);
 }
 
@@ -125,6 +93,25 @@ pub(super) fn follow_routes(capture: &mut Capture) {
         plans.retain(|_, plan| plan.table.topic == planner.topic(&plan.table.table_name()));
         load_plans.retain(|_, table| table.topic == planner.topic(&table.table_name()));
     }
+}
+
+/// Lets the reads of a table that has kept its topic continue under its new name.
+fn move_reads(from: &str, to: &str, capture: &mut Capture) {
+    let Capture { offset, history, streamed_keys, load_plans, .. } = capture;
+    offset.rename_table(from, to);
+    load_plans.remove(from);
+
+    if streamed_keys.is_watching(from) {
+        streamed_keys.forget(from);
+        streamed_keys.watch(to);
+    }
+    if history.untried.remove(from) {
+        history.untried.insert(to.to_owned());
+    }
+    if let Some(rows) = history.estimates.remove(from) {
+        history.estimates.insert(to.to_owned(), rows);
+    }
+    incremental::report(capture);
 }
 
 /// Called when a table has got another topic, which lacks the rows that were read so far.

@@ -15,21 +15,16 @@ const TYPES: &str = "smallint,smallint unsigned,mediumint,mediumint unsigned,int
     double,decimal,bit,year,date,time,datetime,timestamp,char,varchar,tinytext,text,mediumtext,longtext,binary,varbinary,\
     tinyblob,blob,mediumblob,longblob,enum,set,json,uuid,inet4,inet6,geometry,point";
 
-impl Planner {
-    /// Adds the types that the previous description of an outline's table needs, if that is yet to be announced.
-    pub(crate) fn with_earlier_types(&self, histories: &Histories, outline: Outline) -> Outline {
-        let describe = |kind: TypeKind| {
-            let codec = Codec::new(&column_of(kind)?, &self.options).ok()?;
+/// Adds the types that the previous description of an outline's table needs, if that is yet to be announced.
+pub(crate) fn with_earlier_types(planner: &Planner, histories: &Histories, outline: Outline) -> Outline {
+    let describe = |kind: TypeKind| {
+        let codec = Codec::new(&column_of(kind)?, &planner.options).ok()?;
 
-            // A history has no lengths.
-            Some((kind, ("text".to_owned(), codec.schema().clone())))
-        };
+        // A history has no lengths.
+        Some((kind, ("text".to_owned(), codec.schema().clone())))
+    };
 
-        Outline {
-            earlier_types: histories.earlier_types(&outline).into_iter().filter_map(describe).collect(),
-            ..outline
-        }
-    }
+    Outline { earlier_types: histories.earlier_types(&outline).into_iter().filter_map(describe).collect(), ..outline }
 }
 
 /// A nullable column of this kind.

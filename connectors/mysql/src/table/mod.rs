@@ -14,6 +14,7 @@ mod select;
 mod type_rules;
 
 pub(crate) use definition::Definition;
+pub(crate) use earlier_types::with_earlier_types;
 pub(crate) use fallback::fitted;
 pub(crate) use indexes::{IndexPart, numbered_indexes};
 pub(crate) use mirror::{described_type, type_id, type_modifier};
