@@ -6,7 +6,7 @@ import pytest
 from fixtures import levada
 from fixtures.changes.announcements import announcements, events
 from fixtures.changes.change_files import eventually
-from fixtures.changes.configs import pg  # noqa: F401
+from fixtures.changes.configs import database, pg  # noqa: F401
 from fixtures.changes.view_oracle import Lake
 
 TOPIC = "shop.copy.invoices"
@@ -50,3 +50,31 @@ def test_a_renamed_table_keeps_its_topic_until_a_user_resynchronizes_it(daemons:
     lake.run("resync", "shop", "copy.bills")
     eventually(lambda: last(TOPIC).get("successor"), "shop.copy.bills", lake.rest)
     assert count("shop.copy.bills") >= 4
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("database", ["mariadb"], indirect=True)
+def test_mariadb_follows_renames_in_a_backlog_and_resynchronizes_a_swap(daemons: Any, database: Any) -> None:  # noqa: F811
+    database.sql("CREATE DATABASE billing; CREATE TABLE copy.invoices (id int PRIMARY KEY, amount int); INSERT INTO copy.invoices VALUES (1, 1)")
+    lake = Lake(daemons(), database)
+    lake.wait()
+
+    lake.node.kill9()
+    database.sql("""RENAME TABLE copy.invoices TO billing.bills; INSERT INTO billing.bills VALUES (2, 2);
+                    ALTER TABLE billing.bills CHANGE id code int, RENAME TO copy.bills; INSERT INTO copy.bills VALUES (3, 3);
+                    ALTER TABLE copy.bills RENAME COLUMN amount TO total; INSERT INTO copy.bills VALUES (4, 4)""")
+    lake.node.start()
+    lake.check("bills")
+
+    found = announcements(lake.node.bootstrap, TOPIC)
+    assert len(events(lake.node.bootstrap, TOPIC)) == 4
+    assert [one.mark for one in found if one.mark] == []
+    assert found[-1].fields == ["code", "total"]
+
+    # gh-ost's cutover in two steps.
+    database.sql("""CREATE TABLE copy._bills_gho LIKE copy.bills; INSERT INTO copy._bills_gho SELECT code, 0 FROM copy.bills WHERE code > 1;
+                    RENAME TABLE copy.bills TO copy._bills_del; RENAME TABLE copy._bills_gho TO copy.bills; DROP TABLE copy._bills_del""")
+    lake.check("bills")
+
+    assert lake.truncations("invoices") == 1
+    assert events(lake.node.bootstrap, "shop.copy.bills") == []

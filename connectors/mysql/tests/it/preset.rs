@@ -16,6 +16,9 @@ on_both_servers!(
     commit_times_never_go_back,
     joining_tables_are_read_in_full,
     each_change_of_a_table_is_announced_once_and_in_order_with_its_rows,
+    renames_read_nothing_again,
+    a_first_read_continues_through_renames,
+    a_new_name_that_hides_more_gets_its_own_topic,
     a_filled_column_is_reported,
     boundaries_lie_where_the_topics_give_one_commit,
     an_empty_database_is_captured_from_its_first_table,
@@ -159,7 +162,10 @@ fn each_change_of_a_table_is_announced_once_and_in_order_with_its_rows(server: &
 
     run.restart(&[]);
     server.run("INSERT INTO t VALUES (1, 'x'); ALTER TABLE t RENAME COLUMN a TO c; INSERT INTO t VALUES (2, 'y')");
-    expect(&mut run, &["c", "id c -b begin", "c", "id c -a -b"]);
+    expect(&mut run, &["c", "id c -b", "c"]);
+
+    server.run("ALTER TABLE t MODIFY c BLOB");
+    expect(&mut run, &["id c -b begin"]);
 
     let history = run.offsets.get(serde_json::json!({"server": "p", "levada_table": "d.t"}).as_object().unwrap());
     let end = RepairEnd { table: "d.t".to_owned(), revision: history.unwrap()["levada_revision"].as_i64().unwrap() };
@@ -167,7 +173,69 @@ fn each_change_of_a_table_is_announced_once_and_in_order_with_its_rows(server: &
     expect(&mut run, &["end"]);
 
     server.run("RENAME TABLE t TO u");
-    expect(&mut run, &["gone", "gone p.d.u"]);
+    expect(&mut run, &["id c -b"]);
+    server.run("DROP TABLE u");
+    expect(&mut run, &["gone"]);
+}
+
+fn renames_read_nothing_again(server: &Server) {
+    server.reset(
+        "CREATE TABLE a (id INT PRIMARY KEY, v VARCHAR(9)); CREATE TABLE b LIKE a;
+         INSERT INTO a VALUES (1, 'x'); INSERT INTO b VALUES (1, 'x')",
+    );
+    let mut run = Run::streaming(server, &[CHANGES]);
+    let is_scanned = |run: &Run| run.offset()["levada_unsettled"].is_null();
+
+    run.task.task.stop();
+    server.run(
+        "RENAME TABLE a TO c, b TO e; INSERT INTO c VALUES (2, 'y');
+         ALTER TABLE c CHANGE id code INT, RENAME COLUMN v TO w, RENAME TO f; INSERT INTO f VALUES (3, 'z')",
+    );
+    run.restart(&[]);
+    assert_eq!(run.sync(server), ["c a 2|y", "c a 3|z"]);
+
+    run.restart(&[]);
+    server.run("INSERT INTO e VALUES (2, 'y')");
+    run.until("the scan", is_scanned);
+    assert_eq!(run.sync(server), ["c b 2|y"]);
+    assert!(run.records.iter().all(|record| RefillMark::of(&record.headers).is_none()));
+
+    // The name was freed within the hour, so this ends a swap.
+    server.run("CREATE TABLE a LIKE e; INSERT INTO a VALUES (7, 'n')");
+    run.until("both reads", |run| run.has_sent("r a 7|n") && run.has_sent("r f 3|z"));
+    assert!(run.has_sent("t a "));
+}
+
+fn a_first_read_continues_through_renames(server: &Server) {
+    server.reset("CREATE TABLE t (id INT PRIMARY KEY, v INT) SELECT n AS id, 0 AS v FROM numbers WHERE n <= 300");
+    let slow = [("snapshot.max.rows.per.second", "100"), ("incremental.snapshot.chunk.size", "10")];
+    let mut run = Run::start(server, &[CHANGES, slow[0], slow[1], ("max.batch.size", "10")]);
+    run.until("the first rows", |run| run.has_sent("r t 1|0"));
+
+    server.run("ALTER TABLE t CHANGE id code INT; RENAME TABLE t TO u");
+    run.restart(&[]);
+    run.until("the last row", |run| run.has_sent("r t 300|0"));
+
+    let mut fields = Vec::new();
+    let mut rows = 0;
+    for record in run.records.iter().filter(|record| &*record.topic == "p.d.t") {
+        if let Some(announcement) = TableAnnouncement::of(&record.headers) {
+            fields = announcement.unwrap().row.fields.iter().map(|field| field.name.clone()).collect();
+        } else {
+            assert!(json(&record.value)["after"].get(&fields[0]).is_some(), "{fields:?}");
+            rows += 1;
+        }
+    }
+    assert_eq!(rows, 300);
+    assert_eq!(fields, ["code", "v"]);
+}
+
+fn a_new_name_that_hides_more_gets_its_own_topic(server: &Server) {
+    server.reset("CREATE TABLE t (id INT PRIMARY KEY, Email TEXT); INSERT INTO t VALUES (1, 'private')");
+    let mut run = Run::streaming(server, &[CHANGES, ("column.mask.with.3.chars", "d.u.Email")]);
+
+    server.run("RENAME TABLE t TO u");
+    run.until("the read", |run| run.has_sent("r u 1|***"));
 }
 
 fn a_filled_column_is_reported(server: &Server) {
