@@ -155,10 +155,10 @@ pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
     }
 }
 
-/// Shows the `effects` of a plan, and fails with `refusal` unless the user accepts them.
-fn confirm(effects: &[String], arguments: &ResyncArgs, refusal: &'static str) -> Result<(), CliError> {
+/// Shows the `effects` of a plan, and fails with `rejection` unless the user accepts them.
+fn confirm(effects: &[String], arguments: &ResyncArgs, rejection: &'static str) -> Result<(), CliError> {
     output::say(&effects.join("\n"));
-    if arguments.yes || output::confirm("Resynchronize?")? { Ok(()) } else { Err(CliError::runtime(refusal)) }
+    if arguments.yes || output::confirm("Resynchronize?")? { Ok(()) } else { Err(CliError::runtime(rejection)) }
 }
 
 /// The tables that have none of these names.

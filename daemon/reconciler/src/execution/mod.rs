@@ -12,8 +12,8 @@
 //! A user's resynchronization enters through `request.rs`, and a dismissal through `closing.rs`.
 
 mod audit;
-mod closing;
 mod changed_key;
+mod closing;
 mod command;
 mod comparison;
 mod logs;

@@ -95,3 +95,6 @@ pub use verify::{
     can_verify, push_cell, verifier, write_bytes,
 };
 pub use written::WrittenFiles;
+
+/// A restore skips at least this many offsets.
+const RESTORE_GAP: i64 = 1_000_000_000;

@@ -3,7 +3,7 @@
 mod markers;
 
 use super::{
-    Author, Layout, Origin, Rotation, Settings,
+    Author, Layout, Origin, RESTORE_GAP, Rotation, Settings,
     batch::Batch,
     boundary::{self, Boundary},
     chain::{Chain, Tail},
@@ -40,8 +40,6 @@ use std::{
 
 /// The bytes of metadata that a boundary with the most wall-clock changes leaves for the columns and the stamp.
 const ROOM_BESIDE_BOUNDARY: usize = 2700;
-/// A restore skips at least this many offsets.
-pub(super) const RESTORE_GAP: i64 = 1_000_000_000;
 /// The most rows that are split into columns together. They stay in the CPU's cache from one column to the next.
 const MAX_STEP_ROWS: usize = 32;
 

@@ -169,7 +169,8 @@ impl Descriptions {
     /// Whether a view of the table before the description at `index` may be wrong from there on.
     fn outdates_views(&self, index: usize) -> bool {
         let Some([.., last, next]) = self.list.get(..=index) else { return false };
-        let (old, new) = (&last.description, &next.description);
+        let old = &last.description;
+        let new = &next.description;
 
         // A gone table's description does not repeat the names.
         let previous = self.before(index);
@@ -206,7 +207,8 @@ impl StoredDescription {
 
     /// Whether the rows under `previous` have another key, or may show what is hidden from here on (invariant 16).
     fn begins_past(&self, previous: &Self) -> bool {
-        let (old, new) = (&previous.description, &self.description);
+        let old = &previous.description;
+        let new = &self.description;
         if new.is_gone {
             return false;
         }

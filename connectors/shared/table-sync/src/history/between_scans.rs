@@ -11,8 +11,7 @@ use crate::{
         Certainty::Likely, Change, ChangeSubject, LogRepair, forget_tables::ForgetTables,
         restore_suspicion::RestoreSuspicion,
     },
-    review::record::key_of_topic,
-    table::{identity::Column, outline::Outline, type_rules::TypeKind},
+    table::{identity::Column, outline::Outline, topic_names::key_of_topic, type_rules::TypeKind},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},

@@ -5,7 +5,7 @@ use crate::{
     change::{Certainty, Change, ChangeSubject, doubts::Doubts},
     history::{History, TABLE_KEY},
     source::{Phase, TableCopy},
-    table::revision::Revision,
+    table::{revision::Revision, topic_names::key_of_topic},
 };
 use levada_connector_api::{Diagnostic, SourceOffset, SourcePartition};
 use serde::Deserialize;
@@ -74,11 +74,6 @@ pub struct TableRecord {
     pub earlier_doubts: Doubts,
     /// Its changes without row events, open or not.
     pub changes: Vec<Change>,
-}
-
-/// The [`TableRecord::topic_key`] that is spelled with the topic itself.
-pub(crate) fn key_of_topic(topic: &str) -> String {
-    format!("topic {topic}")
 }
 
 impl TableRecord {

@@ -55,6 +55,11 @@ pub fn hashed_topic(wanted: &str, table: &str) -> String {
     with_suffix(wanted, &format!("_{:08x}", hasher.finish() as u32))
 }
 
+/// The [`TableRecord::topic_key`](crate::TableRecord::topic_key) that is spelled with the topic itself.
+pub(crate) fn key_of_topic(topic: &str) -> String {
+    format!("topic {topic}")
+}
+
 fn with_suffix(topic: &str, suffix: &str) -> String {
     topic.chars().take(MAX_TOPIC - suffix.len()).chain(suffix.chars()).collect()
 }

@@ -1,7 +1,7 @@
 //! Applies the records of one partition to its table's history, and knows the period of the next ones.
 
 use super::{History, Period, Summary};
-use crate::sink::{change_columns::ChangeColumns, partition::RESTORE_GAP};
+use crate::sink::{RESTORE_GAP, change_columns::ChangeColumns};
 use levada_connector_api::block::{RecordRef, ValueRef};
 use levada_table_format::records::TableAnnouncement;
 use std::{mem, ops::Range, sync::Arc};
