@@ -45,7 +45,10 @@ pub(super) fn of_outline(numbered: &Numbered, history: Option<&History>) -> Tabl
         columns: outline.columns.iter().map(&mut describe).collect(),
         ..Description::default()
     };
-    let key_fields = outline.key_schema.iter().flat_map(|key| &key.fields);
+
+    // A nullable key identifies no row, so sinks and views treat the table as one without a key.
+    let row_key = outline.key_schema.iter().filter(|key| key.fields.iter().all(|field| !field.schema.optional));
+    let key_fields = row_key.flat_map(|key| &key.fields);
     description.key = key_fields.filter_map(|field| Some(description.column_of(&field.name)?.number)).collect();
 
     TableAnnouncement { row: Arc::clone(&outline.row), description }
