@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 
 /// One step from a description to the next.
 pub(crate) struct Renaming<'a> {
+    /// The descriptions up to `previous`, which may omit a column that `next` continues.
+    pub known: &'a [StoredDescription],
     pub previous: &'a StoredDescription,
     pub next: &'a StoredDescription,
     /// The table's highest field id at the previous description. A user may have added a later field for a new column.
@@ -44,7 +46,7 @@ impl Renaming<'_> {
     fn rename(&self, fields: &mut Vec<Field>) {
         let ignores_case = self.settings.keys.case_insensitive;
         let continued = |column: &StoredColumn| {
-            let index = find_column(fields, &self.previous.column(column.identity)?.field, ignores_case)?;
+            let index = find_column(fields, &self.before(column)?.field, ignores_case)?;
             Some((fields[index].id, column.field.clone()))
         };
         let names: BTreeMap<_, _> = self.next.columns.iter().filter_map(continued).collect();
@@ -65,6 +67,11 @@ impl Renaming<'_> {
         }
     }
 
+    /// A column of the next description, as the last one that has it describes it.
+    fn before(&self, column: &StoredColumn) -> Option<&StoredColumn> {
+        self.known.iter().rev().find_map(|stored| stored.column(column.identity))
+    }
+
     /// Whether a column needs the name of a field that belongs to no column. `names` are those of the other fields.
     fn displaces(&self, column: &StoredColumn, field: &Field, names: &BTreeMap<i32, String>) -> bool {
         // Query engines ignore case.
@@ -73,7 +80,7 @@ impl Renaming<'_> {
         }
 
         let was_described = self.previous.columns.iter().any(|old| is_same_name(&old.field, &field.name, true));
-        match self.previous.column(column.identity) {
+        match self.before(column) {
             // Otherwise the table lacks its old name, and a transform has given it the new one before.
             Some(old) => {
                 old.field != column.field && (was_described || names.values().any(|name| *name == column.field))

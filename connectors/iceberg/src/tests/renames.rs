@@ -253,6 +253,24 @@ fn a_column_that_takes_the_name_of_a_dropped_one_does_not_get_its_values() {
 }
 
 #[test]
+fn a_column_that_one_description_omits_keeps_its_values() {
+    for (keys, name) in BOTH.into_iter().flat_map(|keys| [(keys, "b"), (keys, "c")]) {
+        let mut sink = Sink::with_row(keys);
+        let id = sink.field_id("b");
+
+        sink.announce("id=1,a=2", |_| {});
+        sink.send("c id id=2,a=11");
+        sink.restart();
+        sink.announce(&format!("id=1,a=2,{name}=3"), |_| {});
+        sink.send(&format!("c id id=3,a=12,{name}=22"));
+
+        assert_eq!(sink.field_id(name), id);
+        assert_eq!(sink.values(&["id", name]), ["1|20", "2|null", "3|22"]);
+        sink.assert_no_report();
+    }
+}
+
+#[test]
 fn the_old_row_of_a_table_without_a_key_is_renamed_too() {
     let mut sink = Sink::new(&history::KEYS);
     sink.announce("a=1,b=2", |description| description.key.clear());

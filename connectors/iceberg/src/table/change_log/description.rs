@@ -153,7 +153,8 @@ fn renamed<M: LogMode>(target: &LogTarget<M>, next: &Described, settings: &Setti
     let is_droppable = |field: &Field| drops_columns && !target.partition_columns.contains(&field.id);
 
     let previous = described.present()?;
-    Renaming { previous, next, last_field_id: described.last_field_id, is_droppable: &is_droppable, settings }
+    let known = described.list();
+    Renaming { known, previous, next, last_field_id: described.last_field_id, is_droppable: &is_droppable, settings }
         .follow(target.mapper.schema())
 }
 

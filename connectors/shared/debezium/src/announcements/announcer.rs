@@ -205,6 +205,9 @@ impl Announcer {
 
         let is_first = draft.state.version == 0 && draft.history().is_some_and(|history| history.findings.changes > 0);
         let is_needed = draft.begins || is_first || draft.state.layout_digest != Some(digest);
+
+        // No further change may come that announces the omitted columns again.
+        draft.state.is_partial |= is_needed && draft.numbered.omits_columns;
         let records = self.finish(histories, draft, is_needed.then_some(announcement));
 
         self.checked.insert(Arc::clone(&outline.topic), Arc::clone(&outline.row));
@@ -240,7 +243,9 @@ impl Announcer {
     pub fn before_rows(&mut self, histories: &Histories, outline: &Outline) -> Vec<SourceRecord> {
         let mut draft = self.draft(histories, outline);
         let announced = draft.state.numbering.as_ref().and_then(|numbering| numbering.columns.as_ref());
-        if announced.zip(outline.catalog.as_ref()).is_none_or(|(announced, read)| announced.names == read.names) {
+
+        // Rows that only lack the newest columns fit the last announcement. Their own would describe those as dropped.
+        if announced.zip(outline.catalog.as_ref()).is_none_or(|(announced, read)| read.precedes(announced)) {
             return Vec::new();
         }
 

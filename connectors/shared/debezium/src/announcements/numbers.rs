@@ -14,6 +14,8 @@ pub(super) struct Numbered {
     pub numbering: Numbering,
     /// Whether its numbers are uncertain, and so end a description of the same table.
     pub is_lost: bool,
+    /// Whether it lacks a column that the topic has had and the table still has, because a snapshot was ahead of the stream.
+    pub omits_columns: bool,
 }
 
 impl Numbered {
@@ -56,8 +58,14 @@ impl Numbered {
 
         let is_lost = guess.is_some() && !is_continued && (last.is_some() || (is_inherited && scanned.is_some()));
 
+        let is_omitted = |number: &i32| {
+            let has = |columns: &ColumnNumbers| columns.names.contains_key(number);
+            outline.catalog.as_ref().is_some_and(has) && !columns.as_ref().is_some_and(has)
+        };
+        let omits_columns = guess.is_none() && known.iter().flat_map(|known| known.names.keys()).any(is_omitted);
+
         let numbering = Numbering { table, id, columns: columns.or(known), guess, divergences };
-        Self { outline: numbered, numbering, is_lost }
+        Self { outline: numbered, numbering, is_lost, omits_columns }
     }
 
     /// The names that the last scan has for its columns, by their own names, where those differ.

@@ -453,6 +453,30 @@ fn a_renamed_column_is_neither_held_nor_a_former_field() {
 }
 
 #[test]
+fn older_rows_of_a_read_are_announced_only_if_a_name_differs_or_a_column_is_dropped() {
+    let rows = |columns: &[&str]| {
+        let mut source = Source::with(&["id", "a", "b"]);
+        let catalog = ColumnNumbers { highest: columns.len() as i32, ..ColumnNumbers::of(&table(1, columns)) };
+        let read = Outline { catalog: Some(catalog), ..outline("t", &table(1, columns)) };
+
+        texts(source.announcer.before_rows(&source.histories, &read))
+    };
+
+    assert_eq!(rows(&["id", "a"]), None);
+    assert_eq!(rows(&["id", "x"]).unwrap(), "t id x");
+    assert_eq!(rows(&["id", "a", ""]).unwrap(), "t id a");
+}
+
+#[test]
+fn a_column_that_a_backlog_lacks_is_announced_again_without_a_further_change() {
+    let mut source = Source::with(&["id", "a", "b"]);
+
+    assert_eq!(source.unnumbered_change(&["id", "a"]).unwrap(), "t id a");
+    assert_eq!(source.idle(), ["t id a b"]);
+    assert!(source.idle().is_empty());
+}
+
+#[test]
 fn the_first_rename_after_an_upgrade_follows_the_previous_table() {
     let mut source = Source::upgraded(&["id", "a", "dropped"]);
     source.scan(&[("u", table(1, &["id", "b"]))]);

@@ -102,6 +102,7 @@ impl Descriptions {
             let before = previous.and_then(|previous| {
                 previous.column_numbered(counterpart(&previous.description, &description, column)?.number)
             });
+            let before = before.or_else(|| self.omitted(&description, column));
             let identity = before.map_or(last_identity + 1, |before| before.identity);
             last_identity = last_identity.max(identity);
 
@@ -115,6 +116,30 @@ impl Descriptions {
         }
 
         StoredDescription { offset, time_ms, description, columns }
+    }
+
+    /// What `column` of `description` was before the last descriptions omitted it. They do so for events that are older than
+    /// the column, and that follow newer ones. `None` if the target may have given up its values or its name since.
+    fn omitted(&self, description: &Description, column: &ColumnDescription) -> Option<&StoredColumn> {
+        let mut later = Vec::new();
+
+        let same_table = self.list.iter().rev().take_while(|stored| stored.description.id == description.id);
+        for stored in same_table {
+            let Some(own) = stored.column_numbered(column.number) else {
+                later.push(stored);
+                continue;
+            };
+
+            let known = counterpart(&stored.description, description, column)?;
+            let is_given_up = |later: &&StoredDescription| {
+                later.description.former_fields.iter().any(|field| field == known.field())
+                    || later.columns.iter().any(|other| other.stored_as.to_lowercase() == own.stored_as.to_lowercase())
+            };
+
+            // Its earlier values may show what a new mask hides (invariant 16).
+            return (known.mask == column.mask && !later.iter().any(is_given_up)).then_some(own);
+        }
+        None
     }
 
     /// Adds a description. Returns false, and changes nothing, if it is replayed or says nothing new.
@@ -302,6 +327,26 @@ mod tests {
         swapped.description.id = 8;
         let descriptions = stored([orders(), renamed, gone(None), swapped]);
         assert_eq!(last_names(&descriptions), [(1, "id"), (4, "extra"), (2, "amount")]);
+    }
+
+    #[test]
+    fn an_omitted_column_continues_unless_it_was_given_up_or_is_masked() {
+        let after = |omit: Change, restore: Change| {
+            let mut omitting = table(&[(1, "id")]);
+            omit(&mut omitting);
+            let mut restoring = table(&[(1, "id"), (2, "total")]);
+            restore(&mut restoring);
+
+            let descriptions = stored([orders(), omitting, restoring]);
+            let column = &descriptions.last().unwrap().columns[1];
+            format!("{} {}", column.identity, column.stored_as)
+        };
+
+        assert_eq!(after(|_| {}, |_| {}), "2 amount");
+        assert_eq!(after(|next| next.description.former_fields = vec!["amount".to_owned()], |_| {}), "3 total");
+        assert_eq!(after(|next| *next = table(&[(1, "id"), (3, "Amount")]), |_| {}), "4 total");
+        assert_eq!(after(|next| next.description.id = 8, |_| {}), "3 total");
+        assert_eq!(after(|_| {}, |next| next.description.columns[1].mask = Some(MaskKind::Hash)), "3 total");
     }
 
     #[test]

@@ -60,6 +60,11 @@ impl ColumnNumbers {
         Self { names, highest: highest.unwrap_or(0) }
     }
 
+    /// Whether these are the `later` ones before further columns were added.
+    pub fn precedes(&self, later: &Self) -> bool {
+        later.names.range(..=self.highest).eq(&self.names)
+    }
+
     /// The number of the column with this name.
     pub fn number_of(&self, name: &str) -> Option<i32> {
         self.names.iter().find(|(_, known)| *known == name).map(|(number, _)| *number)
