@@ -11,7 +11,10 @@ pub fn number_columns(
     present: Option<&ColumnNumbers>,
 ) -> Option<ColumnNumbers> {
     let counted = known.zip(present).and_then(|(known, present)| by_count(known, streamed, present));
-    let numbers = counted.or_else(|| by_name(known, streamed, present))?;
+    let is_sound = |numbers: &Vec<i32>| {
+        known.zip(present).is_none_or(|(known, present)| !is_doubtful(numbers, known, streamed, present))
+    };
+    let numbers = counted.or_else(|| by_name(known, streamed, present).filter(is_sound))?;
 
     let highest = numbers.last().copied().max(known.map(|known| known.highest)).unwrap_or(0);
     Some(ColumnNumbers { names: numbers.into_iter().zip(streamed.iter().cloned()).collect(), highest })
@@ -50,6 +53,26 @@ fn by_name(known: Option<&ColumnNumbers>, streamed: &[String], present: Option<&
     numbers.is_sorted_by(|earlier, later| earlier < later).then_some(numbers)
 }
 
+/// Whether the `numbers` that the names suggest may bind the values of a living column to another one.
+fn is_doubtful(numbers: &[i32], known: &ColumnNumbers, streamed: &[String], present: &ColumnNumbers) -> bool {
+    let is_living = |number: &i32| present.names.contains_key(number);
+
+    // Only a stream that is older than the known columns can lack some of those that remain, and then the newest ones.
+    let kept: Vec<_> = known.names.keys().copied().filter(is_living).collect();
+    let skips_column = !kept.iter().all(|number| numbers.contains(number)) && !kept.starts_with(numbers);
+
+    let has_passed = |(number, name): (&i32, &String)| {
+        is_living(number) && present.number_of(name).is_some_and(|now| now != *number)
+    };
+
+    // The last column may have been dropped and added again, and renamed after these events. No scan would show that.
+    let has_new_column = present.names.keys().any(|number| *number > known.highest);
+    let has_vanished = |(number, name): (&i32, &String)| !is_living(number) && present.number_of(name).is_none();
+
+    let mut columns = numbers.iter().zip(streamed);
+    skips_column || columns.clone().any(has_passed) || (has_new_column && columns.next_back().is_some_and(has_vanished))
+}
+
 fn layout(columns: &ColumnNumbers) -> Layout {
     let column = |number: &i32| LayoutColumn { number: *number, ..LayoutColumn::default() };
 
@@ -78,7 +101,12 @@ mod tests {
             ("id a b", "id b a", "id b a", Some(&[1, 2, 3])),
             ("id a", "id b", "id c", Some(&[1, 2])),
             ("id a next", "id a", "id - a", Some(&[1, 3])),
-            ("id a", "id a", "id - b", Some(&[1, 2])),
+            ("id a b", "id a b", "id - b c", Some(&[1, 2, 3])),
+            ("id a b", "id a", "id a b", Some(&[1, 2])),
+            ("id a", "id a", "id - b", None),
+            ("id a b", "id a c", "id a b c", None),
+            ("id a b", "id a", "id - b", None),
+            ("id a b", "id a b", "id - x b", None),
             ("id a", "id b", "id - b", Some(&[1, 3])),
             ("id a next", "id a next", "id - a next", None),
             ("id a", "id x", "id - b", None),
