@@ -163,6 +163,12 @@ impl Histories {
             history.findings.add(false);
             history.last_added = history.last_added.saturating_add(1);
         }
+
+        // Without its names, only a doubt keeps the source from replacing those rows by itself.
+        if known.reserves_topic() {
+            history.last_added = history.last_added.saturating_add(1);
+            history.earlier_doubts.last = history.last_added;
+        }
         history.names = Names::default();
         self.insert(history.topic.clone(), history);
     }
@@ -221,12 +227,13 @@ impl Histories {
         let Some((named, table)) = known.named_topic.clone().zip(known.identity.clone()) else { return false };
 
         // The copies of a gone table may have the only good rows (invariant 15).
-        let holder = self.entry_with_key(&named).map(|entry| (entry.name.to_owned(), entry.history.is_gone));
-        if holder.as_ref().is_some_and(|(holder, is_gone)| !is_gone || self.forbids_resync(holder)) {
+        let holder = self.entry_with_key(&named);
+        if holder.is_some_and(|it| !it.history.is_gone || it.history.reserves_topic() || self.forbids_resync(it.name)) {
             return false;
         }
 
-        let earlier = holder.and_then(|(holder, _)| self.remove(&holder)).unwrap_or_default();
+        let holder = holder.map(|entry| entry.name.to_owned());
+        let earlier = holder.and_then(|holder| self.remove(&holder)).unwrap_or_default();
         let is_hidden_further = earlier.is_masked_further_in(&table);
         let mut history = History {
             named_topic: None,

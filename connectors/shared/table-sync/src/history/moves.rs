@@ -6,7 +6,7 @@ use crate::table::{
     matching::{Matcher, Placement},
     topic_names::UsedTopics,
 };
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
 /// A topic that a table would have, although its name has another one. Only the worker knows whether that is safe.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +28,12 @@ pub(super) enum Move {
     Leave(String),
     /// A new table gets another topic than its name's.
     Begin { name: String, topic: String },
+}
+
+/// The moves so far, and the tables that continue no history, with the topics of their names.
+struct Placements<'a> {
+    moves: Vec<Move>,
+    new_tables: VecDeque<(&'a String, &'a String)>,
 }
 
 /// The inputs of the decision.
@@ -58,6 +64,19 @@ impl<'a> Placer<'a> {
                 kept.insert(KeptTopic { topic: topic.clone(), named: named.clone() });
             }
         }
+
+        // A suffix hides a table from the rules for its name too. Most tables need one if no other topic is approved.
+        if !self.inherited_topics.is_empty() || self.histories.values().any(|history| history.named_topic.is_some()) {
+            let Placements { new_tables, .. } = self.placements(&|topic, named| topic == named);
+            let inherited = self.inherited_topics.iter().filter(|(name, topic)| !self.has_named(name, topic));
+            let held: HashSet<_> =
+                inherited.map(|(_, topic)| topic.as_str()).chain(self.holders().into_keys()).collect();
+
+            let mut used = self.used_topics();
+            for (_, named) in new_tables.into_iter().filter(|(_, named)| held.contains(named.as_str())) {
+                kept.insert(KeptTopic { topic: used.reserve(named), named: named.clone() });
+            }
+        }
         kept
     }
 
@@ -66,11 +85,20 @@ impl<'a> Placer<'a> {
         let may_have = |topic: &str, named: &str| {
             topic == named || approved.contains(&KeptTopic { topic: topic.to_owned(), named: named.to_owned() })
         };
-        let matcher = self.matcher(&may_have);
+        let mut placements = self.placements(&may_have);
+
+        if !placements.new_tables.is_empty() {
+            self.begin(&mut placements, &may_have);
+        }
+        placements.moves
+    }
+
+    fn placements(&self, may_have: &dyn Fn(&str, &str) -> bool) -> Placements<'a> {
+        let matcher = self.matcher(may_have);
         let fed = self.fed();
 
         let mut moves = Vec::new();
-        let mut new_tables = Vec::new();
+        let mut new_tables = VecDeque::new();
         for (name, (named, table)) in &self.scan.tables {
             let namesake = self.histories.contains_key(name).then_some(name.as_str());
 
@@ -81,11 +109,11 @@ impl<'a> Placer<'a> {
                 }
                 Placement::TakesOver { entry, .. } => {
                     let is_barred = |history: &History| {
-                        is_replaced(history, table) && has_foreign_topic(history) && !may_have(&history.topic, named)
+                        is_replaced(history, table) && history.named_topic.is_some() && !may_have(&history.topic, named)
                     };
                     if self.histories.get(entry).is_some_and(is_barred) {
                         moves.push(Move::Leave(name.clone()));
-                        new_tables.push((name, named));
+                        new_tables.push_back((name, named));
                     }
                 }
                 Placement::Renamed(from) => {
@@ -96,15 +124,13 @@ impl<'a> Placer<'a> {
                     if self.histories.get(from).is_some_and(is_kept) {
                         moves.push(Move::Rename { from: from.to_owned(), to: name.clone() });
                     } else {
-                        new_tables.push((name, named));
+                        new_tables.push_back((name, named));
                     }
                 }
-                Placement::New => new_tables.push((name, named)),
+                Placement::New => new_tables.push_back((name, named)),
             }
         }
-
-        moves.extend(self.beginnings(&new_tables, &may_have));
-        moves
+        Placements { moves, new_tables }
     }
 
     /// A matcher that knows which tables have taken freed names, and which ones want a topic that was left.
@@ -128,34 +154,65 @@ impl<'a> Placer<'a> {
         matcher
     }
 
-    /// Chooses the topics of the new tables, which are given with the topics of their names.
-    fn beginnings(&self, new_tables: &[(&String, &String)], may_have: &dyn Fn(&str, &str) -> bool) -> Vec<Move> {
-        if new_tables.is_empty() {
-            return Vec::new();
-        }
+    /// Chooses the topics of the new tables.
+    fn begin(&self, placements: &mut Placements<'a>, may_have: &dyn Fn(&str, &str) -> bool) {
+        let Placements { moves, new_tables } = placements;
 
-        let kept = self.histories.values().filter(|history| history.named_topic.is_some());
-        let mut kept: HashSet<&str> = kept.map(|history| history.topic.as_str()).collect();
-        let mut moves = Vec::new();
-        let mut others = Vec::new();
+        // By topic, the name under which the moves so far leave its history.
+        let mut holders: HashMap<_, _> =
+            self.holders().into_iter().map(|(topic, name)| (topic, name_after(moves, name, topic))).collect();
 
-        for &(name, named) in new_tables {
-            match self.inherited_topics.get(name).filter(|topic| *topic != named && may_have(topic, named)) {
-                Some(topic) if kept.insert(topic.as_str()) => {
-                    moves.push(Move::Begin { name: name.clone(), topic: topic.clone() });
-                }
-                _ => others.push((name, named)),
+        // A table that is about to inherit a topic has no history yet, so it can yield that topic without a move.
+        let mut heirs = BTreeMap::new();
+        new_tables.retain(|&(name, named)| {
+            let inherited = self.inherited_topics.get(name).filter(|topic| *topic != named && may_have(topic, named));
+            let free = inherited.filter(|topic| !holders.contains_key(topic.as_str()) && !heirs.contains_key(*topic));
+
+            heirs.extend(free.map(|topic| (topic.clone(), (name, named))));
+            free.is_none()
+        });
+
+        let mut used = self.used_topics();
+        while let Some((name, named)) = new_tables.pop_front() {
+            if !holders.contains_key(named.as_str()) && !heirs.contains_key(named) {
+                continue;
+            }
+
+            let topic = used.reserve(named);
+            if may_have(&topic, named) {
+                moves.push(Move::Begin { name: name.clone(), topic });
+                continue;
+            }
+
+            // The table must have the topic of its name, so the one that has it now begins again, as after a swap.
+            new_tables.extend(heirs.remove(named));
+            if let Some(holder) = holders.remove(named.as_str()) {
+                new_tables.extend(self.scan.tables.get_key_value(&holder).map(|(name, (named, _))| (name, named)));
+                moves.push(Move::Leave(holder));
+                moves.push(Move::TakeOver { from: named.clone(), to: name.clone() });
             }
         }
 
-        let known = self.histories.values().map(|history| history.topic.as_str());
-        let wanted = self.scan.tables.values().map(|(named, _)| named.as_str());
-        let mut used: UsedTopics = known.chain(wanted).chain(kept.iter().copied()).collect();
+        moves.extend(heirs.into_iter().map(|(topic, (name, _))| Move::Begin { name: name.clone(), topic }));
+    }
 
-        for (name, named) in others.into_iter().filter(|(_, named)| kept.contains(named.as_str())) {
-            moves.push(Move::Begin { name: name.clone(), topic: used.reserve(named) });
-        }
-        moves
+    /// The names of the histories whose topics are not those of their names, by those topics.
+    fn holders(&self) -> HashMap<&'a str, &'a str> {
+        let kept = self.histories.iter().filter(|(_, history)| history.named_topic.is_some());
+        kept.map(|(name, history)| (history.topic.as_str(), name.as_str())).collect()
+    }
+
+    /// Whether the scan has a table with this name, and this is the topic of that name.
+    fn has_named(&self, name: &str, topic: &str) -> bool {
+        self.scan.tables.get(name).is_some_and(|(named, _)| named == topic)
+    }
+
+    /// The topics that no suffix may give. They do not depend on the approvals, so that the worker can be asked first.
+    fn used_topics(&self) -> UsedTopics {
+        let known = self.histories.values().map(|history| &history.topic);
+        let wanted = self.scan.tables.values().map(|(named, _)| named);
+
+        known.chain(wanted).chain(self.inherited_topics.values()).map(String::as_str).collect()
     }
 
     /// The names of the captured tables' histories, by the tables' ids.
@@ -181,8 +238,12 @@ fn is_replaced(history: &History, table: &Table) -> bool {
     history.is_gone || history.identity.as_ref().is_some_and(|known| known.id != table.id)
 }
 
-/// Whether its topic is that of another name, and not only its own with a suffix.
-fn has_foreign_topic(history: &History) -> bool {
-    let is_foreign = |named: &String| history.names.first.is_some() || !history.topic.starts_with(named.as_str());
-    history.named_topic.as_ref().is_some_and(is_foreign)
+/// The name that the history with this `name` and `topic` has after the `moves`.
+fn name_after(moves: &[Move], name: &str, topic: &str) -> String {
+    let moved = moves.iter().find_map(|step| match step {
+        Move::Rename { from, to } | Move::TakeOver { from, to } if from == name => Some(to.as_str()),
+        Move::Leave(left) if left == name => Some(topic),
+        _ => None,
+    });
+    moved.unwrap_or(name).to_owned()
 }

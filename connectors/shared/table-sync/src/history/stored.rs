@@ -181,7 +181,13 @@ impl History {
     /// Whether its table is gone, and it protects no rows that only the copies may have (invariant 15).
     pub(crate) fn can_be_forgotten(&self) -> bool {
         let protects_rows = self.has_archive || self.inherited_at.is_some() || self.doubts().is_open();
-        self.is_gone && !protects_rows && !self.has_successor && !self.is_announcement_due()
+        self.is_gone && !protects_rows && !self.reserves_topic() && !self.has_successor && !self.is_announcement_due()
+    }
+
+    /// Whether its table was renamed before it went. The targets then have its last rows under the later name, and an
+    /// unrelated table that got the topic would replace them (invariant 15).
+    pub(super) fn reserves_topic(&self) -> bool {
+        self.is_gone && self.named_topic.is_some() && self.names.first.is_some()
     }
 
     /// What remains once no table has its name.

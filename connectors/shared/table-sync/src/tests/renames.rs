@@ -17,6 +17,7 @@ struct Log {
     inherited: BTreeMap<String, String>,
     time_ms: i64,
     rejects_kept_topics: bool,
+    rejects_suffixes: bool,
     has_older_workers: bool,
 }
 
@@ -45,12 +46,24 @@ impl Log {
     fn scan(&mut self, tables: &[(&str, Table)]) {
         let scan = Scan { resyncs_new: true, time_ms: self.time_ms, ..scan(tables) };
         let rejects = self.rejects_kept_topics;
+        let rejects_suffixes = self.rejects_suffixes;
 
         self.step(|histories| {
-            let approved = if rejects { BTreeSet::new() } else { histories.kept_topics(&scan) };
+            let mut approved = if rejects { BTreeSet::new() } else { histories.kept_topics(&scan) };
+            approved.retain(|kept| !rejects_suffixes || !kept.topic.starts_with(&kept.named));
+
             histories.follow_names(&scan, &approved);
             histories.observe(&scan, &BTreeSet::new(), |_| true, 100);
         });
+    }
+
+    /// A source whose table `a` was renamed to `b` more than an hour ago.
+    fn renamed() -> Self {
+        let mut log = Self::with(&[("a", 1)]);
+        log.see(&[("b", 1)]);
+        log.time_ms = HOUR_MS;
+        log.see(&[("b", 1)]);
+        log
     }
 
     fn history(&self, name: &str) -> History {
@@ -140,10 +153,7 @@ fn the_name_keeps_its_topic_wherever_scans_fall_within_a_swap() {
 
 #[test]
 fn a_later_newcomer_gets_a_suffix_until_both_tables_are_resynchronized() {
-    let mut log = Log::with(&[("a", 1)]);
-    log.see(&[("b", 1)]);
-    log.time_ms = HOUR_MS;
-    log.see(&[("b", 1)]);
+    let mut log = Log::renamed();
     log.see(&[("b", 1), ("a", 2)]);
 
     assert_eq!(log.topics(), ["a p.a_2", "b p.a"]);
@@ -156,6 +166,43 @@ fn a_later_newcomer_gets_a_suffix_until_both_tables_are_resynchronized() {
     assert!(log.step(|histories| histories.return_to_named_topic("a", 200)));
     log.see(&[("b", 1), ("a", 2)]);
     assert_eq!(log.topics(), ["a p.a", "b p.b", "p.a_2 p.a_2 gone"]);
+}
+
+#[test]
+fn a_newcomer_whose_suffix_is_rejected_gets_the_topic_of_its_name() {
+    let inherited = Log { inherited: [("b".to_owned(), "p.a".to_owned())].into(), ..Log::default() };
+
+    for (log, name) in [(Log::renamed(), "b"), (Log::renamed(), "c"), (inherited, "b")] {
+        let mut log = Log { rejects_suffixes: true, ..log };
+        log.see(&[("a", 2), (name, 1)]);
+
+        assert_eq!(log.topics(), ["a p.a".to_owned(), format!("{name} p.{name}")]);
+        assert_eq!(log.history("a").identity.unwrap().id, 2);
+    }
+}
+
+#[test]
+fn the_topic_of_a_table_that_was_renamed_and_dropped_stays_reserved() {
+    let mut log = Log::renamed();
+    log.see(&[]);
+
+    let state = Announced { version: 1, changes: log.history("b").findings.changes, ..Announced::default() };
+    log.step(|histories| histories.store_announced(vec![("p.a".to_owned(), state)], 100));
+    assert!(log.step(|histories| histories.forget(&ForgetTables { topics: vec!["p.a".to_owned()] })).is_empty());
+
+    log.see(&[("a", 2)]);
+    assert!(!log.step(|histories| histories.return_to_named_topic("a", 200)));
+    assert_eq!(log.topics(), ["a p.a_2", "b p.a gone"]);
+}
+
+#[test]
+fn a_newcomer_that_must_have_a_reserved_topic_is_not_resynchronized_by_the_source() {
+    let mut log = Log { rejects_suffixes: true, ..Log::renamed() };
+    log.see(&[]);
+    log.see(&[("a", 2)]);
+
+    assert_eq!(log.topics(), ["a p.a"]);
+    assert!(log.step(|histories| histories.forbids_resync("a")));
 }
 
 #[test]
