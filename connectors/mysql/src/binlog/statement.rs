@@ -42,8 +42,12 @@ pub(crate) enum Statement {
     XaCommit(Xid),
     XaRollback(Xid),
     Truncate(TableName),
-    /// Pairs of old and new names, which apply in this order.
-    Rename(Vec<(TableName, TableName)>),
+    Rename {
+        /// The old and new names, which apply in this order.
+        pairs: Vec<(TableName, TableName)>,
+        /// MariaDB's `IF EXISTS`, with which it also logs the pairs whose tables are missing.
+        is_conditional: bool,
+    },
     /// Also `CREATE INDEX` and `DROP INDEX`.
     AlterTable {
         table: TableName,
@@ -198,7 +202,9 @@ impl Parser<'_> {
             parser.skip_past(&["TO"])?;
             Some((old, parser.table()?))
         };
-        self.list(pair).map(Statement::Rename)
+
+        let is_conditional = self.tokens.peek().is_some_and(|token| token.is(&["IF"]));
+        self.list(pair).map(|pairs| Statement::Rename { pairs, is_conditional })
     }
 
     fn alter(&mut self) -> Option<Statement> {

@@ -1,6 +1,13 @@
 //! The statements in the binlog: what they do to tables, and their events.
 
-use super::{capture::Capture, identities, mirror, reads::Reads, renames, table_change::TableChange, topics};
+use super::{
+    capture::Capture,
+    identities, mirror,
+    reads::Reads,
+    renames,
+    table_change::{TableChange, remove_void_renames},
+    topics,
+};
 use crate::{
     binlog::{Query, Statement, TableName},
     error::Result,
@@ -43,7 +50,7 @@ pub(super) fn statement(
     reads: &mut Reads,
 ) -> Result<bool> {
     let fold = |name: &str| if folds_names { name.to_lowercase() } else { name.to_owned() };
-    let changes = table_changes(&query.statement, fold);
+    let mut changes = table_changes(&query.statement, fold);
     let Capture { planner, config, emitter, .. } = &*capture;
     let is_announced = |table: &TableName| {
         config.tables.schema_changes
@@ -86,6 +93,10 @@ pub(super) fn statement(
     }
     definitions.clear();
 
+    if let Statement::Rename { is_conditional: true, .. } = query.statement {
+        remove_void_renames(&mut changes, |name| capture.history.tracker.id_of(name).is_some());
+    }
+
     topics::expire_names(capture);
     identities::statement(query, &changes, &moment.log, capture);
     for change in &changes {
@@ -104,7 +115,7 @@ fn table_changes(statement: &Statement, fold: impl Fn(&str) -> String) -> Vec<Ta
             let renamed = renamed_to.as_ref().map(|to| TableChange::Renamed { from: name(table), to: name(to) });
             renamed.is_none().then_some(table).into_iter().chain(other).map(altered).chain(renamed).collect()
         }
-        Statement::Rename(pairs) => {
+        Statement::Rename { pairs, .. } => {
             pairs.iter().map(|(from, to)| TableChange::Renamed { from: name(from), to: name(to) }).collect()
         }
         Statement::Truncate(table) => vec![TableChange::Truncated(name(table))],

@@ -38,8 +38,9 @@ pub(super) fn statement_summary(statement: &Statement) -> String {
         Statement::XaCommit(xid) => format!("XaCommit {xid}"),
         Statement::XaRollback(xid) => format!("XaRollback {xid}"),
         Statement::Truncate(table) => format!("Truncate {table}"),
-        Statement::Rename(pairs) => {
-            pairs.iter().fold("Rename".to_owned(), |text, (old, new)| format!("{text} {old} {new}"))
+        Statement::Rename { pairs, is_conditional } => {
+            let kind = if *is_conditional { "Rename?" } else { "Rename" };
+            pairs.iter().fold(kind.to_owned(), |text, (old, new)| format!("{text} {old} {new}"))
         }
         Statement::AlterTable { table, renamed_to, moves_rows, other } => {
             format!(

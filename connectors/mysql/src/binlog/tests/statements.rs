@@ -15,7 +15,7 @@ const CASES: &[(&str, &str)] = &[
     ("truncate 1t", "Truncate d.1t"),
     ("SET STATEMENT max_statement_time = 1 FOR TRUNCATE t", "Truncate d.t"),
     ("rename /* gh-ost */ table `s`.`t` to `s`.`_t_del`, `s`.`_t_gho` to `s`.`t`", "Rename s.t s._t_del s._t_gho s.t"),
-    ("RENAME TABLE IF EXISTS a WAIT 5 TO b", "Rename d.a d.b"),
+    ("RENAME TABLE IF EXISTS a WAIT 5 TO b", "Rename? d.a d.b"),
     ("RENAME USER a TO b", "Other"),
     ("ALTER TABLE t ADD c INT COMMENT 'it''s \\' RENAME TO x', RENAME COLUMN a TO b, RENAME KEY k TO l", "Alter d.t"),
     ("ALTER ONLINE TABLE IF EXISTS s.rename RENAME AS u, DROP tablespace", "Alter s.rename d.u"),
