@@ -318,12 +318,12 @@ impl<'a> Source<'a> {
             return Topics::new();
         };
 
-        let namespace = format!("{prefix}{delimiter}");
+        let is_of_table = |origin: &str| rules::is_table_topic(origin, prefix, delimiter);
         let recorded: BTreeSet<_> = records.iter().map(|record| &record.topic).collect();
         let is_unrecorded = |claim: &TopicClaim| {
             claim.since_ms < covered_ms
                 && !claim.origins.is_empty()
-                && claim.origins.iter().all(|origin| origin.starts_with(&namespace) && !recorded.contains(origin))
+                && claim.origins.iter().all(|origin| is_of_table(origin) && !recorded.contains(origin))
         };
 
         let claims = self.monitor.view().topic_claims.written(self.name, is_unrecorded);

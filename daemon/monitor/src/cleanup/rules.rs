@@ -25,6 +25,12 @@ pub(super) fn has_ended(record: &TableRecord, own: &Review) -> bool {
         && record.notices(own).all(|notice| notice.revision <= own.settled)
 }
 
+/// Whether a topic is named after a schema and a table, unlike those of transactions and of logical decoding messages.
+pub(super) fn is_table_topic(topic: &str, prefix: &str, delimiter: &str) -> bool {
+    let name = topic.strip_prefix(prefix).and_then(|rest| rest.strip_prefix(delimiter));
+    name.is_some_and(|name| name.contains(delimiter))
+}
+
 /// The topics that no table feeds. `unrecorded` has those of tables that the source has forgotten, or has never stored.
 /// `route` returns the topic of an origin.
 pub(super) fn ended_topics(
@@ -154,6 +160,15 @@ mod tests {
 
         assert_eq!(ended(str::to_owned), ["dropped", "work"]);
         assert_eq!(ended(|topic| topic.replace("kept", "dropped")), ["work"]);
+    }
+
+    #[test]
+    fn the_topics_of_transactions_and_messages_belong_to_no_table() {
+        assert!(is_table_topic("shop.public.orders", "shop", "."));
+
+        for topic in ["shop.transaction", "shop.message", "shops.public.orders"] {
+            assert!(!is_table_topic(topic, "shop", "."), "{topic}");
+        }
     }
 
     #[test]
