@@ -29,6 +29,8 @@ const RENAMED: &str = "db.new";
 struct Worker {
     descriptions: Mutex<Descriptions>,
     reports: Mutex<Vec<Diagnostic>>,
+    /// The offset from which the task wants its records again.
+    sought: Mutex<Option<i64>>,
 }
 
 impl SinkTaskContext for Worker {
@@ -46,6 +48,11 @@ impl SinkTaskContext for Worker {
 
     fn cancelled(&self) -> bool {
         false
+    }
+
+    fn seek(&self, _partition: &TopicPartition, offset: i64) -> levada_connector_api::Result<()> {
+        *self.sought.lock() = Some(offset);
+        Ok(())
     }
 
     fn set_diagnostics(&self, diagnostics: Vec<Diagnostic>) {
@@ -122,6 +129,11 @@ impl Sink {
     }
 
     fn commit(&mut self) {
+        let sought = self.worker.sought.lock().take();
+        if let Some(offset) = sought {
+            self.run.put(&self.records[offset as usize..]).unwrap();
+        }
+
         self.run.commit(&mut self.group).unwrap();
     }
 

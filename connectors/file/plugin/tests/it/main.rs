@@ -51,6 +51,7 @@ fn no_module_of_the_suite_is_left_out() {
             "versions",
             "known_target",
             "refills",
+            "renames",
             "small_files",
         ];
         names.filter(|name| !others.contains(name)).map(str::to_owned).collect()
