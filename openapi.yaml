@@ -1571,6 +1571,7 @@ paths:
                 max_deletes: {type: [integer, "null"], description: "for each copy; 1 % of its rows without it, or all if the table has lost rows"}
                 dry_run: {type: boolean}
                 cautious: {type: boolean, description: "Reject a table with a hazard, and one with needs_no_limit unless max_deletes is 2^64-1"}
+                rename_topic: {type: boolean, description: "Move renamed tables to the topics of their present names. Consumers must switch topics, and each table's past begins again"}
               additionalProperties: false
       responses:
         "200":
@@ -3880,6 +3881,7 @@ components:
               reason: {type: [string, "null"], description: Why the source could not read it}
               other_sinks: {type: array, items: {type: string}, description: They receive its rows and do not keep them by key}
               reloaded_sinks: {type: array, items: {type: string}, description: Those of other_sinks whose files a truncation and the rows correct}
+              new_topic: {type: [string, "null"], description: "With rename_topic, the topic to which it moves if that is free"}
               hides_archive: {type: boolean, description: That truncation hides the archived rows of its dropped partitions}
               emptied_sinks: {type: array, items: {type: string}, description: Their copies are empty until the rows arrive}
               needs_no_limit: {type: boolean, description: That may remove more rows than the limit on deletes allows}

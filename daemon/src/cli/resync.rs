@@ -38,6 +38,9 @@ pub(super) struct ResyncArgs {
     /// Most rows to delete from a copy, or `all` [default: 1 %, or all after a truncation, a swap or a detached partition]
     #[arg(long, value_name = "ROWS", value_parser = delete_limit)]
     pub max_deletes: Option<u64>,
+    /// Move renamed tables to the topics of their present names; consumers must switch topics
+    #[arg(long, requires = "tables", conflicts_with_all = ["all", "dismiss", "cancel"])]
+    pub rename_topic: bool,
     /// Only show the sinks and consumer groups that would receive the rows
     #[arg(long)]
     pub dry_run: bool,
@@ -82,6 +85,7 @@ pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
         max_deletes: arguments.max_deletes,
         dry_run: true,
         cautious: false,
+        rename_topic: arguments.rename_topic,
     };
     let data = post(&path, json!(request))?;
     let plan: Resync = decode(&data)?;
@@ -171,8 +175,16 @@ fn without(mut tables: Vec<ResyncTable>, names: &[String]) -> Vec<ResyncTable> {
 /// Who receives the rows, and what happens to each copy.
 fn effects(plan: &Resync, max_deletes: Option<u64>) -> Vec<String> {
     let mut lines = Vec::new();
-    for ResyncTable { table, has_lost_rows, sinks, other_sinks, resynced_sinks, hides_archive, .. } in &plan.tables {
+    for planned in &plan.tables {
+        let ResyncTable { table, has_lost_rows, sinks, other_sinks, resynced_sinks, hides_archive, .. } = planned;
+
         lines.push(format!("{table}: all rows are read again"));
+        if let Some(topic) = &planned.new_topic {
+            lines.push(format!(
+                "  it moves to topic {topic}, unless another table has that: consumers must switch topics, and the \
+                 table's past begins again"
+            ));
+        }
         if *hides_archive {
             lines.push(
                 "  this ends its archive: queries will no longer return the rows of its dropped partitions".to_owned(),

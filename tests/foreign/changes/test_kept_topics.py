@@ -13,7 +13,7 @@ TOPIC = "shop.copy.invoices"
 
 
 @pytest.mark.slow
-def test_a_renamed_table_keeps_its_topic_until_a_user_resynchronizes_it(daemons: Any, pg: Any) -> None:  # noqa: F811
+def test_a_renamed_table_keeps_its_topic_until_a_user_moves_it(daemons: Any, pg: Any) -> None:  # noqa: F811
     def last(topic: str) -> dict[str, Any]:
         found = announcements(lake.node.bootstrap, topic)
         return found[-1].description if found else {}
@@ -47,7 +47,12 @@ def test_a_renamed_table_keeps_its_topic_until_a_user_resynchronizes_it(daemons:
     assert count("shop.copy.bills") == 0
 
     lake.wait()
-    lake.run("resync", "shop", "copy.bills")
+    lake.run("resync", "shop", "--all")
+    eventually(lambda: count(TOPIC), 4 + 2 * (1 + 4), lake.rest)
+    assert count("shop.copy.bills") == 0
+
+    lake.wait()
+    lake.run("resync", "shop", "copy.bills", "--rename-topic")
     eventually(lambda: last(TOPIC).get("successor"), "shop.copy.bills", lake.rest)
     assert count("shop.copy.bills") >= 4
 

@@ -273,8 +273,8 @@ fn a_backlog_keeps_its_topic_its_key_and_its_large_values_through_renames() {
     assert!(changes.iter().all(|change| change["is_announced_rename"] == true), "{changes:?}");
     assert_eq!(history.get("levada_withheld"), None);
 
-    // A user's resynchronization returns the table to the topic of its name.
-    let data = json!({"data-collections": ["public.u"], "levada_confirmed": true});
+    // On request, a user's resynchronization moves the table to the topic of its name.
+    let data = json!({"data-collections": ["public.u"], "levada_confirmed": true, "levada_rename_topic": true});
     let text = json!({"type": "execute-snapshot", "data": data}).to_string();
     run.context.signal(TaskSignal { id: "levada-resync-1".to_owned(), text, next: None });
     let read = run.take_events(3);

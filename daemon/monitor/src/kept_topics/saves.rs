@@ -28,7 +28,7 @@ impl Miss {
             "{key} matches {named}, but the records of table {table} have the topic {kept}, because a rename does not \
              change a topic. Make the key match both names or neither. Or move the table to the topic of its name, if no \
              other table has that: `{}`",
-            Action::levada("resync", &[source, table], &[])
+            Action::levada("resync", &[source, table], &["--rename-topic"])
         )
     }
 }
@@ -135,7 +135,7 @@ mod tests {
     fn only_a_selection_without_the_kept_topic_is_rejected() {
         let message = explained("", Some("topics=shop.public.bills")).unwrap();
         assert!(message.contains("public.bills have the topic shop.public.invoices"), "{message}");
-        assert!(message.contains("levada resync shop public.bills"), "{message}");
+        assert!(message.contains("levada resync shop public.bills --rename-topic"), "{message}");
 
         assert!(explained("", Some("topics.regex=.*bills")).is_some());
         for sink in ["topics=shop.public.invoices", "topics.regex=shop.*", "topics=other"] {

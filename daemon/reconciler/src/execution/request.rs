@@ -34,6 +34,9 @@ pub struct ResyncRequest {
     pub dry_run: bool,
     /// Whether it accepts no [hazard](ResyncTable::hazard), and no truncation beyond its limit on deletes. A dry run only names these.
     pub cautious: bool,
+    /// Whether renamed tables move to the topics of their present names. Older workers reject the member.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rename_topic: bool,
 }
 
 impl ResyncRequest {
@@ -80,7 +83,7 @@ impl Plan {
         let request_for_all = request.all.then(|| request.clone());
         let mut plan = Self { is_cautious: request.cautious, request_for_all, ..Self::default() };
         for record in select_tables(&consumers, request)? {
-            plan.add(&consumers, record, request.max_deletes)?;
+            plan.add(&consumers, record, request)?;
         }
 
         if let Some(table) = plan.irreplaceable.first().filter(|_| plan.irreplaceable.len() == plan.records.len()) {
@@ -96,8 +99,9 @@ impl Plan {
         &mut self,
         consumers: &Consumers<'_>,
         record: &TableRecord,
-        max_deletes: Option<u64>,
+        request: &ResyncRequest,
     ) -> Result<(), InvalidRequest> {
+        let max_deletes = request.max_deletes;
         let pipeline = consumers.pipeline;
         let facts = consumers.facts(record);
         let has_lost_rows = planning::request_deletes_any(&facts);
@@ -153,6 +157,7 @@ impl Plan {
             stopped_repair,
             hazard,
             topics: pipeline.topics(record),
+            new_topic: record.named_topic.clone().filter(|_| request.rename_topic),
             ..ResyncTable::default()
         });
         Ok(())

@@ -328,6 +328,9 @@ impl Run {
         if let Some(confirmation) = &self.confirmation {
             confirmation.attach(&mut signal.data);
         }
+        if self.report.tables.iter().any(|table| table.new_topic.is_some()) {
+            signal.data[Confirmation::RENAME_TOPIC] = true.into();
+        }
         if let Some(repair) = self.log_repair {
             repair.attach(&mut signal.data);
         }

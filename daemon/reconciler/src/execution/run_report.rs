@@ -59,6 +59,8 @@ pub struct ResyncTable {
     pub hazard: Option<NeedsUser>,
     /// The topics that may receive its rows.
     pub topics: Vec<String>,
+    /// The topic of its present name, if the request moves it there. The source does so only if that topic is free.
+    pub new_topic: Option<String>,
     /// Why the source could not read it.
     pub reason: Option<String>,
     /// Whether it is resynchronized, and its report closed.

@@ -120,3 +120,18 @@ fn a_request_may_have_the_present_or_a_former_name() {
         assert_eq!(plan.tables[0].table, "z");
     }
 }
+
+#[test]
+fn only_an_explicit_request_moves_a_table_to_the_topic_of_its_name() {
+    let mut worker = Worker::new(LogRepair::Resync);
+    worker.rename();
+    worker.pipeline.records_mut()[0].named_topic = Some("named".to_owned());
+
+    for (rename_topic, expected) in [(false, None), (true, Some("named"))] {
+        let tables = vec!["z".to_owned()];
+        let request = ResyncRequest { tables, rename_topic, dry_run: true, ..ResyncRequest::default() };
+        let (plan, _) = worker.reconciler.request(&worker.pipeline, &request, worker.now).unwrap();
+
+        assert_eq!(plan.tables[0].new_topic.as_deref(), expected);
+    }
+}

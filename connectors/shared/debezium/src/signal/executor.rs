@@ -62,8 +62,8 @@ pub enum SignalEffect {
     Announce(AnnouncementRequest),
     /// Pass this to the source's `Announcer`.
     Forget(ForgetTables),
-    /// Give these tables the topics of their names, if those are free. A user has requested their rows, whose
-    /// [`Self::ReplaceRows`] follows.
+    /// Give these tables the topics of their names, if those are free. A user has requested that with
+    /// `--rename-topic`. Their [`Self::ReplaceRows`] follows.
     ReturnToNamedTopics(Vec<String>),
     /// Write to the log.
     Inform(String),
@@ -248,12 +248,12 @@ impl SignalExecutor {
             SignalEffect::ReadInChunks(self.request_copies(signal, resolved.tables, copies, resync))
         } else if is_resync && config.resyncs_new_tables() && signal.request.log_repair != Some(LogRepair::Overwrite) {
             // No repair reaches a log of changes, so only a truncation removes the rows that a table has lost.
-            let confirmation = signal.request.confirmation.as_ref();
-            if confirmation.is_some() {
+            if signal.request.renames_topics {
                 let tables = resolved.tables.iter().map(|request| request.table.clone());
                 self.effects.push_back(SignalEffect::ReturnToNamedTopics(tables.collect()));
             }
 
+            let confirmation = signal.request.confirmation.as_ref();
             let with_limit = |request: TableRequest| {
                 let limit = confirmation.map(|confirmation| confirmation.limit(&request.table));
                 (request.table, limit.unwrap_or_default())

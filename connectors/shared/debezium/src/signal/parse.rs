@@ -45,6 +45,8 @@ pub struct Request {
     pub conditions: Vec<Condition>,
     /// Set if a user has confirmed that the rows may replace those of a mirror's copies.
     pub confirmation: Option<Confirmation>,
+    /// Whether that user also wants each table in the topic of its present name.
+    pub renames_topics: bool,
     /// What the worker's resynchronization has to send to a change log, if it says so.
     pub log_repair: Option<LogRepair>,
 }
@@ -84,7 +86,10 @@ impl Request {
         for pattern in tables.iter().chain(conditions.iter().map(|condition| &condition.table)) {
             crate::pattern::check_pattern(pattern)?;
         }
-        Ok(Self { tables, conditions, confirmation: Confirmation::of(data), log_repair: LogRepair::of(data) })
+
+        let confirmation = Confirmation::of(data);
+        let renames_topics = confirmation.is_some() && data[Confirmation::RENAME_TOPIC] == true;
+        Ok(Self { tables, conditions, confirmation, renames_topics, log_repair: LogRepair::of(data) })
     }
 }
 
@@ -236,6 +241,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_confirmed_request_that_says_so_renames_topics() {
+        for (is_confirmed, is_wanted, expected) in [(true, true, true), (true, false, false), (false, true, false)] {
+            let mut data = json!({ "data-collections": ["public.t"], "levada_confirmed": is_confirmed });
+            data[Confirmation::RENAME_TOPIC] = is_wanted.into();
+
+            assert_eq!(Request::parse(&data).unwrap().renames_topics, expected);
+        }
+    }
+
+    #[test]
     fn debeziums_signals_are_understood() {
         let data = r#"{"data-collections": ["public.t", "public.u"], "type": "incremental",
             "additional-conditions": [{"data-collection": "public.u", "filter": "id > 5"}]}"#;
@@ -244,8 +259,7 @@ mod tests {
         let expected = Signal::Execute(Request {
             tables: tables.clone(),
             conditions: vec![condition("public.u")],
-            confirmation: None,
-            log_repair: None,
+            ..Request::default()
         });
         assert_eq!(Signal::parse("execute-snapshot", Some(data)).unwrap(), Some(expected));
         assert_eq!(Signal::parse("stop-snapshot", Some("{}")).unwrap(), Some(Signal::Stop(Vec::new())));
@@ -254,14 +268,13 @@ mod tests {
         let expected = Signal::Block(Request {
             tables: vec!["public.t".to_owned()],
             conditions: Vec::new(),
-            confirmation: None,
-            log_repair: None,
+            ..Request::default()
         });
         assert_eq!(Signal::parse("execute-snapshot", Some(data)).unwrap(), Some(expected));
         assert!(Signal::parse("stop-snapshot", Some(data)).is_err());
         let data = r#"{"data-collections": ["public.t", "public.u"], "additional-condition": "id > 5"}"#;
         let conditions = vec![condition("public.t"), condition("public.u")];
-        let expected = Signal::Execute(Request { tables, conditions, confirmation: None, log_repair: None });
+        let expected = Signal::Execute(Request { tables, conditions, ..Request::default() });
         assert_eq!(Signal::parse("execute-snapshot", Some(data)).unwrap(), Some(expected), "the older form");
         for wrong in
             [r#"{"a.b": "id > 5"}"#, r#"[{"data-collection": "a.b"}]"#, r#"[{"data-collection": "(", "filter": "x"}]"#]

@@ -220,7 +220,7 @@ impl Histories {
         }
     }
 
-    /// Gives a table the topic of its name, if it has another one and that is free. A user has requested all its rows.
+    /// Gives a table the topic of its name, if it has another one and that is free. A user has requested that move.
     /// Returns whether the table has moved.
     pub fn return_to_named_topic(&mut self, name: &str, now_ms: i64) -> bool {
         let Some(known) = self.tables.get(name).filter(|_| self.is_announced).cloned() else { return false };

@@ -22,6 +22,9 @@ const MAX_DELETES: &str = "levada_max_deletes";
 pub struct Confirmation(pub BTreeMap<String, DeleteLimit>);
 
 impl Confirmation {
+    /// The member of a signal's data that is true if the user also wants each table in the topic of its present name.
+    pub const RENAME_TOPIC: &'static str = "levada_rename_topic";
+
     /// Reads it from a signal's data.
     pub fn of(data: &Value) -> Option<Self> {
         let given = data[MAX_DELETES].as_object().into_iter().flatten();

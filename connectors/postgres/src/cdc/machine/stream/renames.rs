@@ -1,7 +1,7 @@
 //! With `preset=changes`, plans a table again once it has another topic, although the server has announced nothing.
 //!
 //! A renamed table keeps its topic, which only a scan decides. It loses that topic when another table takes its former name,
-//! or when a user resynchronizes it. Its member then has another token, and so is read.
+//! or when a user requests that. Its member then has another token, and so is read.
 
 use super::{names::Names, relations::Relations};
 use crate::cdc::machine::state::capture::Capture;
