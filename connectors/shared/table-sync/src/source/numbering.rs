@@ -53,7 +53,7 @@ fn by_name(known: Option<&ColumnNumbers>, streamed: &[String], present: Option<&
     numbers.is_sorted_by(|earlier, later| earlier < later).then_some(numbers)
 }
 
-/// Whether the `numbers` that the names suggest may bind the values of a living column to another one.
+/// Whether the `numbers` that the names suggest may bind the values of one column to another.
 fn is_doubtful(numbers: &[i32], known: &ColumnNumbers, streamed: &[String], present: &ColumnNumbers) -> bool {
     let is_living = |number: &i32| present.names.contains_key(number);
 
@@ -62,8 +62,15 @@ fn is_doubtful(numbers: &[i32], known: &ColumnNumbers, streamed: &[String], pres
     let skips_column = !kept.iter().all(|number| numbers.contains(number)) && !kept.starts_with(numbers);
 
     let has_passed = |(number, name): (&i32, &String)| {
-        is_living(number) && present.number_of(name).is_some_and(|now| now != *number)
+        [known, present].iter().any(|columns| columns.number_of(name).is_some_and(|other| other != *number))
     };
+
+    // A column that came and went may have had any name. A generated column leaves such a gap too, so events with exactly
+    // the present columns stay certain. The scan can distinguish the two, and reports a gap below a new column.
+    let has_gap = (known.highest + 1..=present.highest).any(|number| !is_living(&number));
+    if has_gap && !present.names.keys().eq(numbers) {
+        return true;
+    }
 
     // The last column may have been dropped and added again, and renamed after these events. No scan would show that.
     let has_new_column = present.names.keys().any(|number| *number > known.highest);
@@ -108,6 +115,10 @@ mod tests {
             ("id a b", "id a", "id - b", None),
             ("id a b", "id a b", "id - x b", None),
             ("id a", "id b", "id - b", Some(&[1, 3])),
+            ("id a", "id a c", "id a - c", Some(&[1, 2, 4])),
+            ("id a b", "id a b", "id a - b", None),
+            ("id a b", "id c b", "id c - b", None),
+            ("id a b", "id a b", "id a - -", None),
             ("id a next", "id a next", "id - a next", None),
             ("id a", "id x", "id - b", None),
             ("id - b", "id a", "id - b", None),
