@@ -2,6 +2,7 @@
 
 use crate::naming::Naming;
 use levada_connector_api::{Field, Schema};
+use levada_connector_support::change_events::COLUMN_NAME;
 use levada_table_format::records::{ColumnDescription, Description, TableAnnouncement};
 use levada_table_sync::{Column, Outline, OutlineColumn, Table, history::Entry};
 use std::sync::Arc;
@@ -26,6 +27,7 @@ pub(super) fn of_previous(
     let fields = naming.fields(table.columns.iter().map(|column| column.name.as_str()));
     let mut row = Schema { fields: Vec::new(), ..Schema::clone(&next.row) };
     let mut key_fields = Vec::new();
+    let names_columns = next.row.fields.iter().any(|field| has_column_name(&field.schema));
 
     for ((described, column), field) in description.columns.iter_mut().zip(&table.columns).zip(fields) {
         let continued = continuation(table, column, next);
@@ -34,10 +36,16 @@ pub(super) fn of_previous(
         described.field = Some(field.clone()).filter(|field| *field != column.name);
 
         let Some(schema) = complete(described, column, alike, next) else { continue };
+
+        // An earlier type belongs to no column, so the other fields show whether the events name their columns.
+        let is_named = has_column_name(&schema) || (alike.is_none() && names_columns);
+        let schema = if is_named { with_column_name(&schema, column) } else { schema };
+
         if description.key.contains(&column.number) {
             let keyed = alike.and_then(|alike| key_field(next, alike));
             let required = || Arc::new(Schema { optional: false, ..Schema::clone(&schema) });
             let schema = keyed.map_or_else(required, |(_, field)| Arc::clone(&field.schema));
+            let schema = if has_column_name(&schema) { with_column_name(&schema, column) } else { schema };
 
             key_fields.push((keyed.map(|(place, _)| place), column.number, Field { name: field.clone(), schema }));
         }
@@ -81,6 +89,18 @@ fn complete(
         Arc::make_mut(element).parameters.retain(|name, _| name != "allowed");
     }
     Some(Arc::new(schema))
+}
+
+fn has_column_name(schema: &Schema) -> bool {
+    schema.parameters.contains_key(COLUMN_NAME)
+}
+
+/// The schema with the name that `column` had in the earlier events. `ChangeRows` names a sink's field after this parameter,
+/// so the next outline's name there would hide a rename from the sinks.
+fn with_column_name(schema: &Schema, column: &Column) -> Arc<Schema> {
+    let mut schema = schema.clone();
+    schema.parameters.insert(COLUMN_NAME.to_owned(), column.name.clone());
+    Arc::new(schema)
 }
 
 /// The place and the field of a column in the key of `next`.

@@ -1,11 +1,12 @@
 //! Migrations, as sequences of scans, changes and restarts.
 
-use super::{Announcer, Reading};
+use super::{Announcer, Reading, previous::of_previous};
 use crate::{
     config::{CaptureConfig, EventsConfig},
     naming::Naming,
 };
 use levada_connector_api::{Config, ConnectorConfig as _, Schema, SchemaType, SourceRecord, Value};
+use levada_connector_support::change_events::COLUMN_NAME;
 use levada_table_format::{
     calls::Marking,
     records::{Family, HoldEnd, RefillMark, TableAnnouncement},
@@ -86,11 +87,13 @@ fn text(record: SourceRecord) -> String {
     words.join(" ")
 }
 
-fn announcer(marking: Marking) -> Announcer {
+fn naming() -> Naming {
     let config: Config = [("topic.prefix".to_owned(), "p".to_owned())].into_iter().collect();
-    let naming = Naming::new(&CaptureConfig::parse(&config).unwrap(), &EventsConfig::parse(&config).unwrap());
+    Naming::new(&CaptureConfig::parse(&config).unwrap(), &EventsConfig::parse(&config).unwrap())
+}
 
-    let mut announcer = Announcer::new(naming, true, true);
+fn announcer(marking: Marking) -> Announcer {
+    let mut announcer = Announcer::new(naming(), true, true);
     announcer.set_marking(Some(marking));
     announcer
 }
@@ -483,6 +486,35 @@ fn the_first_rename_after_an_upgrade_follows_the_previous_table() {
     source.restart();
 
     assert_eq!(source.idle(), ["t id a dropped previous", "u id b -dropped not p.s.u"]);
+}
+
+#[test]
+fn the_schemas_of_the_previous_table_have_its_own_column_names() {
+    let column_names = |schema: &Schema| -> Vec<String> {
+        schema.fields.iter().filter_map(|field| field.schema.parameters.get(COLUMN_NAME).cloned()).collect()
+    };
+    let name_columns = |schema: &mut Schema| {
+        for field in &mut schema.fields {
+            Arc::make_mut(&mut field.schema).parameters.insert(COLUMN_NAME.to_owned(), field.name.clone());
+        }
+    };
+
+    for (is_named, in_row, in_key) in [(true, &["no", "a", "b", "dropped"][..], &["no"][..]), (false, &[], &[])] {
+        let mut source = Source::upgraded(&["no", "a", "b", "dropped"]);
+        let renamed = table(1, &["id", "b", "c"]);
+        source.scan(&[("t", renamed.clone())]);
+
+        let mut next = outline("t", &renamed);
+        if is_named {
+            name_columns(Arc::make_mut(&mut next.row));
+            name_columns(Arc::make_mut(next.key_schema.as_mut().unwrap()));
+        }
+
+        let entry = source.histories.entry("s.t").unwrap();
+        let (previous, key_schema) = of_previous(entry, &next, &naming()).unwrap();
+        assert_eq!(column_names(&previous.row), in_row);
+        assert_eq!(column_names(&key_schema.unwrap()), in_key);
+    }
 }
 
 #[test]
