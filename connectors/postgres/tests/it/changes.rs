@@ -263,6 +263,8 @@ fn a_backlog_keeps_its_topic_its_key_and_its_large_values_through_renames() {
     assert!(records.iter().all(|record| &*record.topic == "p.public.t"));
     assert_eq!(json(&records[0].value)["after"], json!({"id": 1, "n": 1, "big": "x".repeat(9000)}));
     assert_eq!(json(&records[1].value)["after"], json!({"code": 2, "n": 2, "large": "y"}));
+    assert_eq!(json(&records[0].key), json!({"id": 1}));
+    assert_eq!(json(&records[1].key), json!({"code": 2}));
 
     server.app("INSERT INTO u VALUES (3)");
     assert_eq!(events(&mut run, 1), ["u c null"]);
@@ -277,8 +279,15 @@ fn a_backlog_keeps_its_topic_its_key_and_its_large_values_through_renames() {
     let data = json!({"data-collections": ["public.u"], "levada_confirmed": true, "levada_rename_topic": true});
     let text = json!({"type": "execute-snapshot", "data": data}).to_string();
     run.context.signal(TaskSignal { id: "levada-resync-1".to_owned(), text, next: None });
-    let read = run.take_events(3);
+    let read = run.take_events(5);
     assert!(read.iter().all(|record| &*record.topic == "p.public.u"));
+
+    // Like any resynchronization, it is a refill: a truncation, the rows, and an end marker.
+    assert_eq!(RefillMark::of(&read[0].headers), Some(RefillMark::Begin));
+    assert_eq!(json(&read[0].value)["op"], "t");
+    let row_keys: Vec<_> = read[1..4].iter().map(|record| json(&record.key)).collect();
+    assert_eq!(row_keys, [json!({"code": 1}), json!({"code": 2}), json!({"code": 3})]);
+    assert!(matches!(RefillMark::of(&read[4].headers), Some(RefillMark::End(_))));
     run.stop();
 }
 
