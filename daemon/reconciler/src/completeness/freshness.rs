@@ -529,7 +529,9 @@ mod tests {
         let review = Review::settled(record.revision);
         let sink = CopyFacts { name: "s".to_owned(), is_direct: true, compares: true, review, ..CopyFacts::default() };
         let facts = TableFacts { record, ..TableFacts::default() };
-        CopySample::of_mirror(&facts, &sink, vec!["t".to_owned()])
+
+        // With the key of the copy in `idle`, it is a later sample of that copy.
+        CopySample { topic_key: "t".to_owned(), ..CopySample::of_mirror(&facts, &sink, vec!["t".to_owned()]) }
     }
 
     #[test]
