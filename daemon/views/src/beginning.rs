@@ -1,5 +1,6 @@
-//! How far back a table's changes can be read with its present key and masks. Pure.
+//! How far back a table's changes can be read with its present key, masks and columns. Pure.
 
+use crate::returning_names;
 use levada_status::time::TablePeriods;
 use levada_table_format::records::{Descriptions, PastStart, StoredDescription};
 
@@ -32,8 +33,15 @@ impl Beginning {
     /// If the table `was_reset`, its target may have records that are older than what its source knows.
     pub(crate) fn of(descriptions: &Descriptions, was_reset: bool) -> Self {
         let Some(first) = descriptions.list.first() else { return Self::default() };
+        let start = descriptions.past_start().and_then(|index| descriptions.list.get(index));
 
-        match descriptions.past_start().and_then(|index| descriptions.list.get(index)) {
+        // A resynchronization follows each new table id.
+        let returning = returning_names::last(descriptions);
+        if let Some(name) = returning.filter(|name| start.is_none_or(|stored| stored.offset < name.offset)) {
+            return Self { start: Start::TruncationAfter(name.offset), since_ms: Some(name.time_ms) };
+        }
+
+        match start {
             Some(stored) if stored.offset > first.offset => {
                 Self { start: Start::TruncationAfter(stored.offset), since_ms: Some(stored.time_ms) }
             }

@@ -14,6 +14,7 @@ mod outdated;
 mod past;
 mod query;
 mod refill;
+mod returning_names;
 mod scope;
 mod selection;
 mod sql;

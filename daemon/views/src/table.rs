@@ -5,6 +5,7 @@ use crate::{
     beginning::{Beginning, UNSTORED},
     conversion,
     eras::{self, Era, Field},
+    returning_names::{self, ReturningName},
     scope::{ADDED, OLD_ROW},
     sql::distinct,
 };
@@ -41,6 +42,8 @@ pub struct LogQuery {
     pub(crate) has_json: bool,
     /// How far back its changes fit its present key and masks.
     pub(crate) beginning: Beginning,
+    /// The column that cannot be followed back beyond a new table id.
+    pub(crate) returning_name: Option<ReturningName>,
     /// Whether its rows lack a column of the key, or its source has yet to find out whether the key is nullable.
     pub has_unknown_key: bool,
 }
@@ -193,6 +196,7 @@ impl LogQuery {
             is_archive: last.description.is_archive,
             has_json: false,
             beginning: Beginning::of(descriptions, was_reset),
+            returning_name: returning_names::last(descriptions),
             has_unknown_key: last.description.key.iter().any(|number| last.column_numbered(*number).is_none()),
         })
     }
@@ -220,6 +224,15 @@ impl LogQuery {
     /// Why its changes cannot show this `past`, as a clause.
     pub fn obstacle(&self, past: Past) -> Option<&'static str> {
         (!self.has_key && !matches!(past, Past::AsOf { .. })).then_some("it has no key that identifies a row over time")
+    }
+
+    /// Why it is unknown which values one of its columns had at this time, as a clause. [`Self::restrict`] excludes such times.
+    pub fn doubt_at(&self, time_ms: i64) -> Option<String> {
+        let name = self.returning_name.as_ref().filter(|name| time_ms < name.time_ms)?;
+        Some(format!(
+            "a rename may have been undone since, so it is unknown which earlier column is now {}",
+            name.column
+        ))
     }
 
     /// The names of its columns in a view.
@@ -253,7 +266,7 @@ fn stored_name(name: &str, has_key: bool) -> String {
     if is_taken { format!("{name}_") } else { name.to_owned() }
 }
 
-fn name_of<'a>(stored: &'a StoredDescription, column: &StoredColumn) -> Option<&'a String> {
+pub(crate) fn name_of<'a>(stored: &'a StoredDescription, column: &StoredColumn) -> Option<&'a String> {
     let described = stored.description.columns.iter().find(|described| described.number == column.number);
     described.map(|described| &described.name)
 }

@@ -75,17 +75,18 @@ impl SinkViews {
             match changes_of(folder, self.format, as_of(Proof::Recorded, None)) {
                 Ok(table) => {
                     table.restrict(&mut own);
-                    readable.push((folder, own));
+                    let doubt = table.doubt_at(time_ms);
+                    readable.push((folder, own, doubt));
                 }
                 Err(reason) => folder.extent = Err(reason.to_owned()),
             }
         }
 
-        let nearest_ms = TablePeriods::nearest(readable.iter().map(|(_, own)| own), time_ms);
-        for (folder, own) in readable {
+        let nearest_ms = TablePeriods::nearest(readable.iter().map(|(_, own, _)| own), time_ms);
+        for (folder, own, doubt) in readable {
             match own.at(time_ms) {
                 Ok(proof) => folder.past = Some(as_of(proof, nearest_ms)),
-                Err(reason) => folder.extent = Err(reason.to_string()),
+                Err(reason) => folder.extent = Err(doubt.unwrap_or_else(|| reason.to_string())),
             }
         }
         self.script(Subject::Past(as_of(Proof::Recorded, nearest_ms.filter(|nearest_ms| *nearest_ms != time_ms))))
