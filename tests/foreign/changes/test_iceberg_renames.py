@@ -7,7 +7,7 @@ import pytest
 from fixtures.changes.configs import pg, source  # noqa: F401
 from fixtures.changes.current_tables import Tables
 from fixtures.changes.history import TABLE, History
-from fixtures.changes.verification import EQUAL, counts, verify
+from fixtures.changes.verification import EQUAL, verify
 from fixtures.databases import postgres
 from fixtures.stores import iceberg_servers
 from fixtures.stores.iceberg_readers import Warehouse
@@ -53,7 +53,8 @@ def test_a_table_keeps_its_uuid_and_its_fields(daemons: Any, pg: postgres.Server
     assert [field.field_id for field in after.schema().fields] == [field.field_id for field in before.schema().fields]
     assert rows(after, "no", "b", "a", "__op") == [(1, 10, 20, "r"), (2, 11, 22, "u"), (3, 12, 23, "c")]
 
-    assert counts(verify(tables.daemon, EQUAL)) == {"bills": 3}
+    [verified] = verify(tables.daemon, EQUAL).values()
+    assert (verified["source_tables"], verified["target_rows"]) == (["public.bills"], 3)
     assert tables.worker.get("/iceberg/v1/lake/namespaces/public/tables/bills").status == 200
     assert problems(tables.worker, "lake", "name_taken") == []
 

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.slow
 
 
 def create(server: Any, *tables: str) -> None:
+    server.sql("CREATE SCHEMA IF NOT EXISTS copy")
     server.sql("".join(f"CREATE TABLE copy.{name} (id int PRIMARY KEY); INSERT INTO copy.{name} VALUES (1);" for name in tables))
 
 
