@@ -97,6 +97,12 @@ fn variants(descriptions: &[&StoredDescription]) -> Vec<Vec<usize>> {
     ages.into_iter().rev().map(|own| own.into_iter().map(variant).collect()).collect()
 }
 
+/// The name that a column has in the source while `stored` holds.
+pub(crate) fn name_of<'a>(stored: &'a StoredDescription, column: &StoredColumn) -> Option<&'a String> {
+    let described = stored.description.columns.iter().find(|described| described.number == column.number);
+    described.map(|described| &described.name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

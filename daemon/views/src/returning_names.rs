@@ -4,7 +4,7 @@
 //! statement has undone a rename, that gives a column no earlier values, or those of another column. The descriptions cannot
 //! distinguish this from a new column with a used name, so no earlier state is shown.
 
-use crate::table::name_of;
+use crate::eras::name_of;
 use levada_table_format::records::{Descriptions, StoredColumn, StoredDescription};
 
 /// A column that got a new table id under a name that another column has had.

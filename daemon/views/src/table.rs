@@ -4,7 +4,7 @@ use crate::{
     Past,
     beginning::{Beginning, UNSTORED},
     conversion,
-    eras::{self, Era, Field},
+    eras::{self, Era, Field, name_of},
     returning_names::{self, ReturningName},
     scope::{ADDED, OLD_ROW},
     sql::distinct,
@@ -264,11 +264,6 @@ fn stored_name(name: &str, has_key: bool) -> String {
     let mut added = ADDED.into_iter().chain((!has_key).then_some(OLD_ROW));
     let is_taken = added.any(|added| added.eq_ignore_ascii_case(name.trim_end_matches('_')));
     if is_taken { format!("{name}_") } else { name.to_owned() }
-}
-
-pub(crate) fn name_of<'a>(stored: &'a StoredDescription, column: &StoredColumn) -> Option<&'a String> {
-    let described = stored.description.columns.iter().find(|described| described.number == column.number);
-    described.map(|described| &described.name)
 }
 
 /// What a target would store if it got `description` after all its records. The types are unknown, and nothing compares them.
