@@ -2,7 +2,7 @@
 
 use crate::{
     Extent, FolderFormat, LogFolder, Query,
-    iceberg::Scan,
+    iceberg::{self, Scan},
     layouts::{Listed, Lister},
     links::{Preset, STATE, all_files_missing, keyed_unless_missing, missing_files, unless_missing},
     outdated::{outdating_file, outdating_footer, unwritten_column},
@@ -10,7 +10,7 @@ use crate::{
     refill::{self, SINCE_TRUNCATION, STATE_COLUMNS},
     scope::ADDED,
     selection::Selection,
-    sql::{literal, quoted, unused_name, with_columns},
+    sql::{literal, quoted, set_variable, with_columns},
     table::LogQuery,
 };
 use levada_table_format::{FileFormat, records::keyed_rows::FILE_COLUMNS};
@@ -60,6 +60,31 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         self.query(keyed_unless_missing(&rows, &self.missing_files(Preset::Table, "__levada_file", None)))
     }
 
+    /// The query for an Iceberg table that has the current rows of `table`. It may keep dropped columns too.
+    pub fn mirrored_rows(self, table: &LogQuery) -> Query {
+        let mut selection = Selection::new(table);
+        for name in table.view_names() {
+            selection.add(&name, &quoted(&name), &name, false);
+        }
+        if self.extent != Extent::Latest {
+            selection.optional.clone_from(&selection.columns);
+        }
+
+        let Scan { records, selection, statement } = iceberg::checked(self, selection);
+        self.query(selection.rows(&records)).preceded_by(statement)
+    }
+
+    /// The query for a current table of `preset=changes`. It has the same columns as [`Self::current_rows`].
+    pub fn last_changes(self, table: &LogQuery) -> Query {
+        let Scan { records, selection, statement } = iceberg::scan(self, table, None);
+
+        let mut rows = selection.rows(&records);
+        if let Some(fault) = outdating_file(self, table) {
+            rows = unless_missing(&rows, selection.columns.len(), None, &fault, true);
+        }
+        self.query(rows).preceded_by(statement)
+    }
+
     /// The query that rebuilds the current rows of `table` from its changes.
     pub fn current_rows(self, table: &LogQuery) -> Query {
         let selection = Selection::of_files(table);
@@ -71,7 +96,7 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         match self.format {
             _ if self.extent == Extent::Empty => self.query(selection.current_rows(&self.relation(&empty))),
             FolderFormat::Iceberg => {
-                let Scan { records, selection, statement } = self.scan(table, None);
+                let Scan { records, selection, statement } = iceberg::scan(self, table, None);
                 self.whole_table(table, &selection, &records, Vec::new()).preceded_by(statement)
             }
             FolderFormat::Files(FileFormat::Parquet) if is_listed => self.listed_files(table),
@@ -108,7 +133,7 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         let variable = format!("{} files", self.label);
         let files = format!("getvariable({})", literal(&variable));
         let pattern = self.pattern();
-        let file = file_column(table);
+        let file = table.file_column();
 
         let records = format!("read_json({pattern}, filename = '{file}', hive_partitioning = false)");
         let records = self.unless_empty(records, &[file.clone(), "__op".to_owned(), "__offset".to_owned()]);
@@ -124,11 +149,15 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
         let changes = self.unless_empty(read_all(FileFormat::Json, &format!("{files}.latest")), empty);
         let message = self.outdated("new files");
-        let later = format!("(SELECT {message} AS message FROM glob({pattern}) WHERE NOT list_contains({files}.known, file))");
+        let later =
+            format!("(SELECT {message} AS message FROM glob({pattern}) WHERE NOT list_contains({files}.known, file))");
         let faults = Vec::from_iter((self.extent == Extent::Latest).then_some(later));
 
         let query = self.whole_table(table, &Selection::of_files(table), &self.within_extent(changes), faults);
-        Query { has_fixed_files: self.extent == Extent::Latest, ..query.preceded_by([set_variable(&variable, &listing)]) }
+        Query {
+            has_fixed_files: self.extent == Extent::Latest,
+            ..query.preceded_by([set_variable(&variable, &listing)])
+        }
     }
 
     /// The query for the rows of `table`, which does not read the values from before the last truncation. Up to 0.5.0, a
@@ -167,11 +196,11 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
                 faults.push(if let Some(state) = &state {
                     format!("(SELECT message FROM {state} WHERE message IS NOT NULL)")
                 } else {
-                    self.missing_files(Preset::Changes, &file_column(table), self.outdating_footer(table).as_deref())
+                    self.missing_files(Preset::Changes, &table.file_column(), outdating_footer(self, table).as_deref())
                 });
-                faults.extend(self.unwritten_column(table));
+                faults.extend(unwritten_column(self, table));
             }
-            FolderFormat::Iceberg => faults.extend(self.outdating_file(table)),
+            FolderFormat::Iceberg => faults.extend(outdating_file(self, table)),
             FolderFormat::Files(FileFormat::Json) => {}
         }
         if faults.is_empty() {
@@ -203,7 +232,8 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
     /// The relation [`refill::Files::state`], also for a folder without files.
     pub(crate) fn state_relation(self, table: &LogQuery, preset: Preset, start: &str) -> String {
-        let state = refill::Files { pattern: &self.pattern(), file: &file_column(table) }.state(self, table, preset, start);
+        let state =
+            refill::Files { pattern: &self.pattern(), file: &table.file_column() }.state(self, table, preset, start);
         let if_empty = if self.has_data {
             format!("{}, NULL AS refill, NULL AS end_position", all_files_missing(preset, self.label))
         } else {
@@ -214,7 +244,7 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
     /// A `relation` about the folder's Parquet files, of which there must be one.
     pub(crate) fn read_files(self, table: &LogQuery, relation: fn(refill::Files<'_>) -> String) -> String {
-        relation(refill::Files { pattern: &self.pattern(), file: &file_column(table) })
+        relation(refill::Files { pattern: &self.pattern(), file: &table.file_column() })
     }
 
     fn retyping_variable(self) -> String {
@@ -340,19 +370,10 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
     }
 }
 
-/// A name for the file of a row that no column of `table` has.
-pub(crate) fn file_column(table: &LogQuery) -> String {
-    unused_name("__file", &Vec::from_iter(table.known_names.iter().cloned()))
-}
-
 fn read_all(format: FileFormat, paths: &str) -> String {
     let reader = match format {
         FileFormat::Parquet => "read_parquet",
         FileFormat::Json => "read_json",
     };
     format!("{reader}({paths}, union_by_name = true, hive_partitioning = false)")
-}
-
-pub(crate) fn set_variable(name: &str, query: &str) -> String {
-    format!("SET VARIABLE {} = (\n  {query});\n", quoted(name))
 }

@@ -4,13 +4,11 @@
 //! A query reads NULL for no field that the table must have, so it fails when one is gone.
 
 use crate::{
-    Extent, LogFolder, Past, Query,
+    Extent, LogFolder, Past,
     conversion::history_value,
-    folder::set_variable,
-    links::unless_missing,
     scope::ADDED,
     selection::{FILLER, Selection, UNNAMED},
-    sql::{literal, lowercase_list, quoted},
+    sql::{literal, lowercase_list, quoted, set_variable},
     table::{Basis, Column, LogQuery},
 };
 use std::collections::BTreeSet;
@@ -23,95 +21,69 @@ pub(crate) struct Scan {
     pub statement: Option<String>,
 }
 
-impl LogFolder<'_> {
-    /// The query for an Iceberg table that has the current rows of `table`. It may keep dropped columns too.
-    pub fn mirrored_rows(self, table: &LogQuery) -> Query {
-        let mut selection = Selection::new(table);
-        for name in table.view_names() {
-            selection.add(&name, &quoted(&name), &name, false);
-        }
-        if self.extent != Extent::Latest {
-            selection.optional.clone_from(&selection.columns);
-        }
+/// What a view of the current rows or of the `past` reads.
+pub(crate) fn scan(folder: LogFolder<'_>, table: &LogQuery, past: Option<Past>) -> Scan {
+    let shows_types = past.map_or(table.is_archive, |past| !matches!(past, Past::AsOf { .. }));
+    let mut selection = Selection::new(table);
 
-        let Scan { records, selection, statement } = self.checked(selection);
-        self.query(selection.rows(&records)).preceded_by(statement)
+    for (column, name) in table.columns.iter().zip(table.view_names()) {
+        let field = shown_field(table, column, past);
+        let is_first = first_field(table, column) == Some(field);
+
+        let conversion = column.first_conversion.filter(|_| is_first);
+        let value = conversion.map_or_else(|| quoted(field), |it| history_value(&quoted(field), it));
+        selection.add(field, &value, &name, column.is_key);
+
+        // A snapshot has the schema of its time, which lacks the columns that were added since.
+        let is_later = folder.extent != Extent::Latest && column.field_names.len() == 1;
+        if (is_later || table.basis == Basis::Declaration) && !(column.is_key && table.has_key) {
+            selection.optional.push(field.to_owned());
+        }
     }
 
-    /// The query for a current table of `preset=changes`. It has the same columns as [`Self::current_rows`].
-    pub fn last_changes(self, table: &LogQuery) -> Query {
-        let Scan { records, selection, statement } = self.scan(table, None);
-
-        let mut rows = selection.rows(&records);
-        if let Some(fault) = self.outdating_file(table) {
-            rows = unless_missing(&rows, selection.columns.len(), None, &fault, true);
+    for column in table.columns.iter().filter(|_| shows_types) {
+        for field in other_fields(table, column, &column.stored) {
+            selection.add(field, &quoted(field), &earlier_name(table, column, field), column.is_key);
         }
-        self.query(rows).preceded_by(statement)
     }
 
-    /// What a view of the current rows or of the `past` reads.
-    pub(crate) fn scan(self, table: &LogQuery, past: Option<Past>) -> Scan {
-        let shows_types = past.map_or(table.is_archive, |past| !matches!(past, Past::AsOf { .. }));
-        let mut selection = Selection::new(table);
-
-        for (column, name) in table.columns.iter().zip(table.view_names()) {
-            let field = shown_field(table, column, past);
-            let is_first = first_field(table, column) == Some(field);
-
-            let conversion = column.first_conversion.filter(|_| is_first);
-            let value = conversion.map_or_else(|| quoted(field), |it| history_value(&quoted(field), it));
-            selection.add(field, &value, &name, column.is_key);
-
-            // A snapshot has the schema of its time, which lacks the columns that were added since.
-            let is_later = self.extent != Extent::Latest && column.field_names.len() == 1;
-            if (is_later || table.basis == Basis::Declaration) && !(column.is_key && table.has_key) {
-                selection.optional.push(field.to_owned());
-            }
-        }
-
-        for column in table.columns.iter().filter(|_| shows_types) {
-            for field in other_fields(table, column, &column.stored) {
-                selection.add(field, &quoted(field), &earlier_name(table, column, field), column.is_key);
-            }
-        }
-
-        for column in table.columns.iter().filter(|_| past.is_some() || table.is_archive) {
-            add_former_names(&mut selection, table, column);
-        }
-
-        let mut scan = self.checked(selection);
-        if past.is_some() && shows_types {
-            scan.records = with_unnamed(table, &scan.records);
-            scan.selection.add_unnamed();
-        }
-        scan
+    for column in table.columns.iter().filter(|_| past.is_some() || table.is_archive) {
+        add_former_names(&mut selection, table, column);
     }
 
-    /// DuckDB ends a script at its first error. So a table that lacks a field gets a view that fails when it is read.
-    fn checked(self, selection: Selection) -> Scan {
-        let columns = [selection.columns.as_slice(), &ADDED.map(str::to_owned)].concat();
-        let columns = Vec::from_iter(BTreeSet::from_iter(columns));
-        let records = self.relation(&columns);
-        if self.is_deferred {
-            return Scan { records, selection, statement: None };
-        }
+    let mut scan = checked(folder, selection);
+    if past.is_some() && shows_types {
+        scan.records = with_unnamed(table, &scan.records);
+        scan.selection.add_unnamed();
+    }
+    scan
+}
 
-        let required = lowercase_list(selection.columns.iter().filter(|name| !selection.optional.contains(name)));
-        let lacks_field = format!("SELECT NOT list_has_all(list(lower(column_name)), {required}) FROM (DESCRIBE FROM {records})");
-        let variable = format!("{} lacks a column", self.label);
+/// DuckDB ends a script at its first error. So a table that lacks a field gets a view that fails when it is read.
+pub(crate) fn checked(folder: LogFolder<'_>, selection: Selection) -> Scan {
+    let columns = [selection.columns.as_slice(), &ADDED.map(str::to_owned)].concat();
+    let columns = Vec::from_iter(BTreeSet::from_iter(columns));
+    let records = folder.relation(&columns);
+    if folder.is_deferred {
+        return Scan { records, selection, statement: None };
+    }
 
-        let message = literal(&format!(
-            "{} lacks a column that this script names. Print the views again. If that does not help, the sink has not got the \
+    let required = lowercase_list(selection.columns.iter().filter(|name| !selection.optional.contains(name)));
+    let lacks_field =
+        format!("SELECT NOT list_has_all(list(lower(column_name)), {required}) FROM (DESCRIBE FROM {records})");
+    let variable = format!("{} lacks a column", folder.label);
+
+    let message = literal(&format!(
+        "{} lacks a column that this script names. Print the views again. If that does not help, the sink has not got the \
              column yet, and gets it with the table's next change.",
-            self.label
-        ));
-        let errors: Vec<_> = columns.iter().map(|name| format!("error(message) AS {}", quoted(name))).collect();
-        let failure = format!("SELECT {} FROM (SELECT {message} AS message) WHERE error(message)", errors.join(", "));
+        folder.label
+    ));
+    let errors: Vec<_> = columns.iter().map(|name| format!("error(message) AS {}", quoted(name))).collect();
+    let failure = format!("SELECT {} FROM (SELECT {message} AS message) WHERE error(message)", errors.join(", "));
 
-        let scan = literal(&format!("FROM {records}"));
-        let records = format!("query(if(getvariable({}), {}, {scan}))", literal(&variable), literal(&failure));
-        Scan { records, selection, statement: Some(set_variable(&variable, &lacks_field)) }
-    }
+    let scan = literal(&format!("FROM {records}"));
+    let records = format!("query(if(getvariable({}), {}, {scan}))", literal(&variable), literal(&failure));
+    Scan { records, selection, statement: Some(set_variable(&variable, &lacks_field)) }
 }
 
 /// The field that a view shows under the name of `column`.
@@ -168,15 +140,17 @@ fn add_former_names(selection: &mut Selection, table: &LogQuery, column: &Column
     selection.former.extend(names);
 }
 
-/// The expression for the [`FILLER`], and for the replaced fields of the `columns` that no description knows.
-fn unknown_fields<'a>(table: &LogQuery, columns: impl Iterator<Item = &'a Column>) -> String {
+/// The expression for the `listed` fields, the [`FILLER`], and the replaced fields of the `columns` that no description knows.
+fn unknown_fields<'a>(table: &LogQuery, columns: impl Iterator<Item = &'a Column>, listed: &[&str]) -> String {
     let names = columns.flat_map(|column| column.field_names.iter().chain(&column.former_names));
     let names: Vec<_> = names.map(|name| regex::escape(name)).collect();
     let pattern = literal(&format!("(?i)({})__[0-9]+", names.join("|")));
-    let known = lowercase_list(&table.known_names);
 
+    let known = lowercase_list(&table.known_names);
+    let listed = lowercase_list(listed.iter().chain([&FILLER]));
     format!(
-        "COLUMNS(lambda name: name = '{FILLER}' OR regexp_full_match(name, {pattern}) AND NOT list_contains({known}, lower(name)))"
+        "COLUMNS(lambda name: list_contains({listed}, lower(name))
+    OR regexp_full_match(name, {pattern}) AND NOT list_contains({known}, lower(name)))"
     )
 }
 
@@ -187,7 +161,7 @@ fn with_filler(records: &str) -> String {
 /// `records` with the [`UNNAMED`] structs.
 fn with_unnamed(table: &LogQuery, records: &str) -> String {
     let pack = |(name, is_key): (&str, bool)| {
-        let fields = unknown_fields(table, table.columns.iter().filter(|column| column.is_key == is_key));
+        let fields = unknown_fields(table, table.columns.iter().filter(|column| column.is_key == is_key), &[]);
         format!("struct_pack(unpack({fields})) AS {}", quoted(name))
     };
     let structs: Vec<_> = UNNAMED.into_iter().zip([true, false]).map(pack).collect();
@@ -198,15 +172,12 @@ fn with_unnamed(table: &LogQuery, records: &str) -> String {
 /// A relation with the `message` if one of the `changes` has a value in a field that the view of the `past` does not show.
 pub(crate) fn hidden_value(table: &LogQuery, past: Past, changes: &str, message: &str) -> String {
     let others = |column| other_fields(table, column, shown_field(table, column, Some(past)));
-    let mut known: Vec<_> = table.columns.iter().flat_map(others).map(str::to_owned).collect();
-    known.push(FILLER.to_owned());
+    let others: Vec<_> = table.columns.iter().flat_map(others).collect();
+    let hidden = unknown_fields(table, table.columns.iter(), &others);
 
-    let unknown = unknown_fields(table, table.columns.iter());
     format!(
-        "(SELECT {message} AS message FROM {}
-  WHERE greatest(unpack(COLUMNS([{}]) IS DISTINCT FROM NULL)) OR greatest(unpack({unknown} IS DISTINCT FROM NULL)) LIMIT 1)",
-        with_filler(changes),
-        known.iter().map(|name| literal(name)).collect::<Vec<_>>().join(", ")
+        "(SELECT {message} AS message FROM {} WHERE greatest(unpack({hidden} IS DISTINCT FROM NULL)) LIMIT 1)",
+        with_filler(changes)
     )
 }
 
@@ -231,12 +202,13 @@ mod tests {
     }
 
     fn selection(table: &LogQuery, past: Option<Past>) -> Selection {
-        folder(FolderFormat::Iceberg).scan(table, past).selection
+        scan(folder(FolderFormat::Iceberg), table, past).selection
     }
 
     #[test]
     fn a_past_time_has_the_field_of_that_time_under_the_present_name() {
-        let at = |time_ms| selection(&history(), Some(Past::AsOf { time_ms, proof: Proof::Recorded, nearest_ms: None }));
+        let at =
+            |time_ms| selection(&history(), Some(Past::AsOf { time_ms, proof: Proof::Recorded, nearest_ms: None }));
 
         assert_eq!(at(9_000).selected, [r#""id""#, r#""price__1" AS "cost""#]);
         assert_eq!(at(11_000).selected, [r#""id""#, r#""cost""#]);

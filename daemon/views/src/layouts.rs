@@ -8,10 +8,9 @@
 use crate::{
     Extent, LogFolder, Past,
     conversion::{converted, is_needed},
-    folder::{file_column, set_variable},
     scope::{ADDED, OLD_ROW},
     selection::{FILLER, Selection, UNNAMED},
-    sql::{literal, lowercase_list, nulls, quoted},
+    sql::{literal, lowercase_list, nulls, quoted, set_variable},
     table::{Column, LogQuery, UnknownTypes},
     versions::instant,
 };
@@ -139,7 +138,7 @@ impl Lister<'_> {
     /// | `queries` | group, with the query that reads it from the path in `files` |
     fn plan(self) -> String {
         let pattern = self.folder.pattern();
-        let file = file_column(self.table);
+        let file = self.table.file_column();
         let files = self.files();
         let (is_cut, is_needed) = self.needed_files();
         let is_doubted = match self.unknown_types() {
@@ -148,8 +147,10 @@ impl Lister<'_> {
             Some(UnknownTypes::Superseded(_)) => "high < coalesce((SELECT max(cut) FROM parts), -1)".to_owned(),
         };
 
-        let read = literal(&format!("read_parquet({files}.paths[%d], hive_partitioning = false) WHERE true"));
-        let read = format!("string_agg(head || replace({read}, '%d', place::varchar) || tail, ' UNION ALL BY NAME ')");
+        let reader = literal(&format!("read_parquet({files}.paths["));
+        let read = format!(
+            "string_agg(head || {reader} || place || '], hive_partitioning = false) WHERE true' || tail, ' UNION ALL BY NAME ')"
+        );
         let blank = literal(&format!(
             "SELECT NULL::varchar AS __op, NULL::timestamptz AS __commit_time, NULL::bigint AS __offset, {} WHERE false",
             nulls(&self.table.stored_names())
@@ -157,7 +158,10 @@ impl Lister<'_> {
 
         let is_newest = format!("place = 1 AND era = {}", self.table.eras.len() - 1);
         let later = self.later_files().map(|later| {
-            format!(" || coalesce(any_value(' UNION ALL BY NAME ' || head || {} || tail) FILTER ({is_newest}), '')", literal(&later))
+            format!(
+                " || coalesce(any_value(' UNION ALL BY NAME ' || head || {} || tail) FILTER ({is_newest}), '')",
+                literal(&later)
+            )
         });
         let all = literal(&format!("FROM read_parquet({pattern}, union_by_name = true, hive_partitioning = false)"));
 
@@ -198,12 +202,16 @@ impl Lister<'_> {
     /// The conditions for the truncations that count as a file's `cut`, and for the needed files.
     fn needed_files(self) -> (String, String) {
         let since_cut = "high >= coalesce((SELECT max(cut) FROM parts), -1)";
-        let end = || format!("(SELECT end_position FROM {})", self.folder.read_files(self.table, |files| files.extent()));
+        let end =
+            || format!("(SELECT end_position FROM {})", self.folder.read_files(self.table, |files| files.extent()));
 
         match (self.past, self.folder.extent.end_position()) {
             (Some(Past::AsOf { time_ms, .. }), _) => {
                 let time = instant(time_ms);
-                (format!("__commit_time <= {time} AND __offset < {}", end()), format!("{since_cut} AND first_time <= {time} AND low < {}", end()))
+                (
+                    format!("__commit_time <= {time} AND __offset < {}", end()),
+                    format!("{since_cut} AND first_time <= {time} AND low < {}", end()),
+                )
             }
             (Some(Past::Versions | Past::WithDeleted), _) => match self.unknown_types() {
                 Some(UnknownTypes::Superseded(offset)) => (format!("__offset < {offset}"), "true".to_owned()),
@@ -232,7 +240,8 @@ impl Lister<'_> {
         let eras = &self.table.eras;
         let stops = eras.iter().skip(1).map(|era| era.start).chain([i64::MAX]);
 
-        let rows = eras.iter().zip(stops).enumerate().map(|(index, (era, stop))| format!("({index}, {}, {stop})", era.start));
+        let rows =
+            eras.iter().zip(stops).enumerate().map(|(index, (era, stop))| format!("({index}, {}, {stop})", era.start));
         rows.collect::<Vec<_>>().join(", ")
     }
 
@@ -249,9 +258,14 @@ impl Lister<'_> {
                 let target = literal(&quoted(&self.target(column, field.variant)));
 
                 for (rank, (name, read_as)) in [(&field.name, &field.read_as)].into_iter().chain(former).enumerate() {
-                    let (name, read_as) = (literal(name), literal(&quoted(read_as)));
-                    let (variant, is_key) = (field.variant, column.is_key);
-                    rows.push(format!("({era}, {name}, {rank}, {read_as}, {target}, {variant}, {is_key}, {earlier}, {number})"));
+                    let name = literal(name);
+                    let read_as = literal(&quoted(read_as));
+                    let variant = field.variant;
+                    let is_key = column.is_key;
+
+                    rows.push(format!(
+                        "({era}, {name}, {rank}, {read_as}, {target}, {variant}, {is_key}, {earlier}, {number})"
+                    ));
                 }
             }
         }
@@ -261,18 +275,31 @@ impl Lister<'_> {
     /// A `value` has `%s` in place of its field. Where the view has one column for several types, earlier values become text
     /// unless DuckDB unites them exactly. A doubted type that the other files lack gets a column of its own, `unnamed`.
     fn fields(self) -> String {
+        // A past time keeps its own type if it has had only one.
+        let is_unannounced =
+            if matches!(self.past, Some(Past::AsOf { .. })) { "era = 0 AND has_types" } else { "era = 0 AND fits" };
+
         let mut cases = String::new();
         for column in &self.table.columns {
             let first = self.table.fields(column).next().map_or(0, |(_, field)| field.variant);
             let conversions = [
                 column.conversion.filter(|_| !self.earlier_variants(column).is_empty()).map(|it| (it, "is_mixed", 0)),
-                column.first_conversion.map(|it| (it, "era = 0 AND NOT is_doubted", first)),
+                column.first_conversion.map(|it| (it, is_unannounced, first)),
             ];
 
             for (conversion, condition, variant) in conversions.into_iter().flatten() {
                 let target = literal(&quoted(&self.target(column, variant)));
                 let value = literal(&converted("%s", conversion));
-                cases.extend(["\n      WHEN target = ", &target, " AND ", condition, " AND ", is_needed(conversion), " THEN ", &value]);
+                cases.extend([
+                    "\n      WHEN target = ",
+                    &target,
+                    " AND ",
+                    condition,
+                    " AND ",
+                    is_needed(conversion),
+                    " THEN ",
+                    &value,
+                ]);
             }
         }
 
@@ -282,7 +309,7 @@ impl Lister<'_> {
       WHEN is_mixed AND variant > 0 AND NOT is_exact THEN '%s::varchar' ELSE '%s' END AS value,
       if(fits, NULL, earlier || (number + dense_rank() OVER (PARTITION BY earlier, fits ORDER BY family)) || '"') AS unnamed
     FROM (
-      SELECT *, min(variant) OVER same < max(variant) OVER same AS is_mixed,
+      SELECT *, min(variant) OVER same < max(variant) OVER same AS is_mixed, min(type) OVER same < max(type) OVER same AS has_types,
         bool_and(digits IS NOT NULL) OVER same AND max(digits) OVER same + max(scale) OVER same <= 38 AS is_exact,
         bool_or(NOT is_doubted) OVER (PARTITION BY target, family)
           OR family = first_value(family) OVER (PARTITION BY target ORDER BY is_doubted, place) AS fits
@@ -351,14 +378,21 @@ impl Lister<'_> {
     fn later_files(self) -> Option<String> {
         (self.reads_later_files() && !self.has_file_name()).then(|| {
             let paths = format!("[{}.newest, {}]", self.files(), self.folder.pattern());
-            format!("read_parquet({paths}, filename = true, hive_partitioning = false) WHERE {}", self.is_later(FILE_NAME))
+            format!(
+                "read_parquet({paths}, filename = true, hive_partitioning = false) WHERE {}",
+                self.is_later(FILE_NAME)
+            )
         })
     }
 
     /// The expression for those of a file's `columns` that the view reads. The old row has the same ones.
     fn read_columns(self) -> String {
         let present = self.table.eras.last().into_iter().flat_map(|era| {
-            self.table.columns.iter().filter_map(|column| era.fields.get(&column.identity)).map(|field| field.name.as_str())
+            self.table
+                .columns
+                .iter()
+                .filter_map(|column| era.fields.get(&column.identity))
+                .map(|field| field.name.as_str())
         });
         let names = lowercase_list(present.chain((!self.table.has_key).then_some(OLD_ROW)));
 
@@ -372,7 +406,10 @@ impl Lister<'_> {
         let (news, differs) = if self.has_file_name() {
             ("new files", "true".to_owned())
         } else {
-            ("new files with other columns", format!("{} IS DISTINCT FROM {}.columns::varchar[]", self.read_columns(), self.files()))
+            (
+                "new files with other columns",
+                format!("{} IS DISTINCT FROM {}.columns::varchar[]", self.read_columns(), self.files()),
+            )
         };
 
         let later = file_columns(&self.folder.pattern(), &self.is_later("file_name"));

@@ -5,7 +5,6 @@
 
 use crate::{
     LogFolder,
-    outdated::FOOTER_KEY,
     sql::{literal, with_columns},
 };
 use levada_connector_api::inventory::LINK_KEY;
@@ -63,7 +62,7 @@ pub(crate) fn listing(preset: Preset, pattern: &str, file: &str) -> String {
         "files AS MATERIALIZED (
     SELECT {file} AS file_name, min(__offset) AS low, max(__offset) AS high, list(__offset) FILTER (__op::varchar = 't') AS truncations
     FROM {records} GROUP BY {file}),
-  footers AS MATERIALIZED (FROM parquet_kv_metadata({pattern}) WHERE key IN ('{LINK_KEY}', '{FOOTER_KEY}')),
+  footers AS MATERIALIZED (FROM parquet_kv_metadata({pattern}) WHERE key IN ('{LINK_KEY}', '{OUTDATED_KEY}')),
   links AS MATERIALIZED (
     SELECT file_name, try_cast(string_split(value::varchar, ' ') AS bigint[]) AS link, coalesce(link[6], 0) AS part
     FROM footers WHERE key = '{LINK_KEY}')"
@@ -79,7 +78,13 @@ pub(crate) fn last_truncation(end: &str) -> String {
 
 /// A relation with a `message` if the files of `pattern` lack one since their last truncation, or if the query
 /// `outdating` has one.
-pub(crate) fn missing_files(preset: Preset, pattern: &str, folder: LogFolder<'_>, file: &str, outdating: Option<&str>) -> String {
+pub(crate) fn missing_files(
+    preset: Preset,
+    pattern: &str,
+    folder: LogFolder<'_>,
+    file: &str,
+    outdating: Option<&str>,
+) -> String {
     // A pinned query needs the files that a later truncation has superseded.
     let end = folder.extent.end_position().map_or_else(|| "NULL".to_owned(), |end| end.to_string());
     let gaps = gaps(preset, pattern, folder, &last_truncation(&end));

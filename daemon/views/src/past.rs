@@ -63,13 +63,14 @@ impl LogFolder<'_> {
 
         let mut faults = vec![format!("(SELECT message FROM {STATE} WHERE message IS NOT NULL)")];
         faults.extend(fault);
-        faults.extend(if reader.is_iceberg() { self.outdating_file(table) } else { self.unwritten_column(table) });
+        faults.extend(if reader.is_iceberg() { outdating_file(self, table) } else { unwritten_column(self, table) });
         faults.extend(self.other_key(table, PLACES));
         faults.extend(reader.unknown_time());
 
         let (rows, added_columns) = reader.rows(&selection);
         let faults = faults.join("\nUNION ALL FROM ");
-        let rows = selection.expanded(unless_missing(&rows, selection.columns.len() + added_columns, None, &faults, false));
+        let rows =
+            selection.expanded(unless_missing(&rows, selection.columns.len() + added_columns, None, &faults, false));
 
         let query = self.query(format!("WITH {}\nSELECT * FROM (\n{rows})", common.join(",\n")));
         let statements = table.has_key.then(versions::placeholder_macro).into_iter().chain(statement);
@@ -132,7 +133,7 @@ impl Reader<'_> {
     fn changes(self) -> Changes {
         let Self { folder, table, past } = self;
         if self.is_iceberg() {
-            let Scan { records, selection, statement } = folder.scan(table, Some(past));
+            let Scan { records, selection, statement } = iceberg::scan(folder, table, Some(past));
             return Changes { relation: records, selection, statement, fault: None };
         }
 
@@ -173,7 +174,8 @@ impl Reader<'_> {
         let mut faults = vec![format!("(SELECT {message} AS message FROM {START} WHERE time > {time})")];
 
         if self.is_iceberg() {
-            let message = self.message("a column has got another type since, and its values of that time cannot be found");
+            let message =
+                self.message("a column has got another type since, and its values of that time cannot be found");
             faults.push(iceberg::hidden_value(self.table, self.past, &self.needed_changes(), &message));
         }
 

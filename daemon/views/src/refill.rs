@@ -53,7 +53,7 @@ impl Files<'_> {
     /// which may read `extent`.
     pub(crate) fn state(self, folder: LogFolder<'_>, table: &LogQuery, preset: Preset, start: &str) -> String {
         let mut faults = gaps(preset, self.pattern, folder, start);
-        faults.extend(folder.outdating_footer(table).map(|query| format!("\n  UNION ALL {query}")));
+        faults.extend(outdating_footer(folder, table).map(|query| format!("\n  UNION ALL {query}")));
 
         self.with_extent(&format!(
             "SELECT refill, end_position, (SELECT min(message) FROM ({faults})) AS message FROM extent"

@@ -7,7 +7,7 @@ use crate::{
     eras::{self, Era, Field, name_of},
     returning_names::{self, ReturningName},
     scope::{ADDED, OLD_ROW},
-    sql::distinct,
+    sql::{distinct, unused_name},
 };
 use levada_connector_api::{Schema, SchemaType, SourceOffset};
 use levada_status::time::TablePeriods;
@@ -149,7 +149,8 @@ impl LogQuery {
 
     pub(crate) fn of(descriptions: &Descriptions, was_reset: bool) -> Option<Self> {
         let list: Vec<_> = descriptions.list.iter().filter(|stored| !stored.description.is_gone).collect();
-        let (first, last) = (*list.first()?, *list.last()?);
+        let first = *list.first()?;
+        let last = *list.last()?;
         let has_key = !last.description.key.is_empty();
 
         let known = first.description.earlier.as_ref().filter(|_| !descriptions.is_trimmed);
@@ -192,7 +193,7 @@ impl LogQuery {
             eras,
             unknown_types,
             basis: Basis::default(),
-            rekeying: rekeying(&list, &earlier),
+            rekeying: rekeyed_at(descriptions).map(Rekeying::Offset).or_else(|| unannounced_rekeying(&earlier)),
             is_archive: last.description.is_archive,
             has_json: false,
             beginning: Beginning::of(descriptions, was_reset),
@@ -245,6 +246,11 @@ impl LogQuery {
         self.columns.iter().map(|column| column.stored.clone()).collect()
     }
 
+    /// A name for the file of a row that none of its columns has.
+    pub(crate) fn file_column(&self) -> String {
+        unused_name("__file", &self.known_names.iter().cloned().collect::<Vec<_>>())
+    }
+
     /// The field of a column in each era that has it, with the era's index.
     pub(crate) fn fields(&self, column: &Column) -> impl Iterator<Item = (usize, &Field)> {
         let identity = column.identity;
@@ -280,17 +286,22 @@ fn unstored(description: Description) -> Descriptions {
     Descriptions { list, ..Descriptions::default() }
 }
 
-fn rekeying(descriptions: &[&StoredDescription], earlier: &EarlierEvents) -> Option<Rekeying> {
+/// The offset of the last description whose key has other columns than the one before. A rename changes no key.
+pub fn rekeyed_at(descriptions: &Descriptions) -> Option<i64> {
     let key = |stored: &StoredDescription| -> BTreeSet<u32> {
         let columns = stored.description.key.iter().filter_map(|number| stored.column_numbered(*number));
         columns.map(|column| column.identity).collect()
     };
-    let mut pairs = descriptions.iter().zip(descriptions.iter().skip(1)).rev();
 
-    match (pairs.find(|(old, new)| key(old) != key(new)), earlier.start) {
-        (Some((_, new)), _) => Some(Rekeying::Offset(new.offset)),
-        (None, PastStart::TruncationAfter(time_ms)) if earlier.is_redefined => Some(Rekeying::Time(time_ms)),
-        (None, _) => None,
+    let newest_first = || descriptions.list.iter().rev().filter(|stored| !stored.description.is_gone);
+    let (new, _) = newest_first().zip(newest_first().skip(1)).find(|(new, old)| key(new) != key(old))?;
+    Some(new.offset)
+}
+
+fn unannounced_rekeying(earlier: &EarlierEvents) -> Option<Rekeying> {
+    match earlier.start {
+        PastStart::TruncationAfter(time_ms) if earlier.is_redefined => Some(Rekeying::Time(time_ms)),
+        _ => None,
     }
 }
 

@@ -292,3 +292,15 @@ def test_consumers_see_each_migration_in_order_and_readers_only_whole_tables(dae
     check_a_swap_under_writes(shop)
     check_the_conversion_and_its_remedy(shop)
     check_the_topic_of_a_renamed_table(shop)
+
+    if shop.is_postgres:
+        check_a_dropped_partition(shop)
+
+    with ThreadPoolExecutor(1) as pool:
+        command = pool.submit(shop.run, "resync", "shop", "copy.resent", "--yes")
+        check_that_a_resynchronization_stays_in_step(shop)
+        check_that_markers_pass_a_tombstone_filter(shop)
+        command.result()
+
+    if shop.is_postgres:
+        check_that_the_remaining_partition_was_not_read(shop)

@@ -17,6 +17,7 @@ use crate::{
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, TaskSignal};
 use levada_env::{Clock, RealClock};
+use levada_status::repairs::StoppedCopy;
 use levada_table_format::records::Descriptions;
 use levada_table_sync::{
     FormerTables, ReportUnfilled, Review,

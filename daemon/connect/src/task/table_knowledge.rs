@@ -4,6 +4,7 @@ use super::status::TaskId;
 use crate::{cut_coverage::CutCoverage, old_values::OldValues, row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, TaskSignal};
+use levada_status::repairs::StoppedCopy;
 use levada_table_format::records::Descriptions;
 use levada_table_sync::{FormerTables, ReportUnfilled, Review, consistency::OtherMoments};
 use std::{

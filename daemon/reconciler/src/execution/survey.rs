@@ -92,9 +92,10 @@ impl Survey {
             let concerns_sink = with_gap.contains(&record.topic)
                 || (!refilled.is_empty() && refilled.contains(&pipeline.topic_key(record)))
                 || record.awaits_repair_end
+                || record.changes.iter().any(|change| change.is_announced_rename)
                 || (record.migrated.is_some() && !logs.is_empty())
                 || logs.iter().any(|log| log.rekeyed_at.contains_key(&record.topic));
-            if concerns_sink || (record.has_changes() && record.is_open(&pipeline.own_review(record))) {
+            if concerns_sink || (record.has_changes() && needs_assessment(consumers, record, !logs.is_empty())) {
                 survey.add(consumers, record);
             }
         }
