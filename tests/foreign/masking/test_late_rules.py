@@ -194,7 +194,7 @@ def test_a_rule_for_a_renamed_table_covers_its_former_topic(daemons, database): 
 
     database.sql("ALTER TABLE copy.people RENAME TO " + ("users" if isinstance(database, postgres.Server) else "copy.users"))
     lake.wait()
-    lake.run("resync", "shop", "copy.users")  # The table leaves the topic that it has kept.
+    lake.run("resync", "shop", "copy.users", "--rename-topic", "--yes")  # The table leaves the topic that it has kept.
     database.sql("ALTER TABLE copy.users ADD phone varchar(20)")
     lake.wait()
     former = NEW_FILES | {"topics.regex": "shop[.]copy[.]people"}
