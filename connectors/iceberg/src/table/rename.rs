@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// The link of a table that follows its source's name.
 pub(super) trait Renamed: Link {
-    /// Whether the table goes on under its name if the catalog rejects the rename. Otherwise it stops.
+    /// Whether the table continues under its name if the catalog rejects the rename. Otherwise it stops.
     const OUTLASTS_REJECTION: bool = false;
 
     /// The name that the table has stored before its last rename.

@@ -177,7 +177,7 @@ pub(crate) async fn table(
     headers: HeaderMap,
     subject: Subject,
 ) -> Result<Response> {
-    // A table that fails exists, so a reader goes on to load it, and gets the reason.
+    // A table that fails exists, so a reader then loads it, and gets the reason.
     let table = subject.table(&rest);
     if method == Method::HEAD && matches!(table, Ok(_) | Err(CatalogError::NoMoment(_))) {
         return Ok(StatusCode::NO_CONTENT.into_response());

@@ -128,7 +128,7 @@ impl Histories {
         self.tables.remove(name)
     }
 
-    /// Removes a history that goes on under another name. The worker's state stays with its topic.
+    /// Removes a history that continues under another name. The worker's state stays with its topic.
     fn vacate(&mut self, name: &str) -> Option<History> {
         let mut history = self.remove(name)?;
         history.kept_key.get_or_insert_with(|| name.to_owned());
@@ -153,7 +153,7 @@ impl Histories {
         self.tables.insert(name, history);
     }
 
-    /// Ends a history whose name goes on in another topic. It is kept under its topic, which no table has as its name.
+    /// Ends a history whose name continues in another topic. It is kept under its topic, which no table has as its name.
     fn leave_topic(&mut self, name: &str) {
         let Some(known) = self.vacate(name) else { return };
         let mut history = known.ended();
